@@ -8,5 +8,3 @@ routes:
 services:
   - name: web
     ports: [] # replaces the compose file's: without 80 and 443, which JACO's ingress uses
-  - name: db
-    volumes: shared # between its replicas, as in compose; or per-node

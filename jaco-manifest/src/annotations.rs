@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::bind_facts::{ComposeOrigin, LastingBinds, OwnersByBind};
+use super::data_volumes::KnownVolumes;
 use super::interpolate::OverriddenDefaults;
 use super::variable_uses::{AbsentEnvFiles, VariableUses};
 use crate::values::id::{ServiceName, short_id};
@@ -40,6 +41,7 @@ pub struct BundleFacts {
     pub skips_unlisted_env_file: bool,
     pub bind_owners: OwnersByBind,
     pub lasting_binds: LastingBinds,
+    pub known_volumes: KnownVolumes,
     /// What a new deployment takes over from docker compose.
     pub compose_origin: Option<ComposeOrigin>,
 }

@@ -22,8 +22,9 @@ use super::spec::{
 };
 use super::spec_hash::spec_hash;
 use super::validate::{self, Rules};
+use super::volume_policy::VolumePolicy;
 use super::yaml::YamlNode;
-use super::{bounds, read};
+use super::{bind_mounts, bounds, read};
 use crate::values::id::{
     DEFAULT_NETWORK, DeploymentName, Domain, NetworkName, NodeName, ServiceName,
 };
@@ -62,7 +63,7 @@ pub(crate) fn assemble(
     if findings.has_violations() {
         return None;
     }
-    let replicas = replicas_at(&jaco, &compose);
+
     let updates = updates_at(&compose);
     let mut services = document.as_ref()?.section("services").iter();
     let has_unknown_mounts = services.any(|service| {
@@ -71,7 +72,8 @@ pub(crate) fn assemble(
             .get("volumes")
             .is_some_and(YamlNode::has_unknown)
     });
-    let start = document?.at;
+    let document = document?;
+    let start = document.at;
     let volumes = std::mem::take(&mut jaco.volumes);
     let previews = jaco.previews.take();
     let sharing = volume_sharing(&jaco);
@@ -84,10 +86,20 @@ pub(crate) fn assemble(
     let mut spec = deployment(jaco, compose, contents, |size| {
         findings.charge_budget(size, start)
     })?;
-    spec.policies = volumes.policies(&spec);
-    volumes.store_timeouts(&mut spec);
-    volumes.store_on_update(&mut spec);
     validate::updates::check(&update_keys, &spec, findings);
+    report_ignored_orders(&spec, &updates, findings);
+
+    let known = contents.known_volumes();
+    let binds = bind_mounts::list_in(&document, &contents.binds(), &spec);
+    spec.add_data_volumes(&binds, &known);
+    for (name, service) in &mut spec.services {
+        let chosen = sharing.get(name).map(|choice| choice.value);
+        service.shares_volumes = chosen.unwrap_or(!known.per_node.contains(name));
+        service.is_sharing_implied = chosen.is_none();
+    }
+
+    volumes.store_policies(&mut spec);
+    volumes.store_timeouts(&mut spec);
     image_update_key::check(&watched, &spec, findings);
     if !has_unknown_mounts {
         validate::volumes::check(&volumes, &spec, findings);
@@ -103,20 +115,6 @@ pub(crate) fn assemble(
         findings.invalid_file(start.file, error.message);
         return None;
     }
-    for (name, service) in &spec.services {
-        if service.replicas > 1
-            && spec.has_data_per_replica(service)
-            && !sharing.contains_key(name)
-            && let Some((at, path)) = replicas.get(name)
-        {
-            let message = Notice::VolumePerReplica {
-                replicas: service.replicas,
-                name: name.clone(),
-            };
-            findings.notice(*at, path, &message);
-        }
-    }
-    report_ignored_orders(&spec, &updates, findings);
     Some(spec)
 }
 
@@ -159,21 +157,6 @@ fn volume_sharing(jaco: &Jaco) -> BTreeMap<ServiceName, Located<bool>> {
         Some((ServiceName::new(&entry.service.value), sharing))
     });
     chosen.collect()
-}
-
-/// Returns the location and key path at which each service's replica count is set.
-fn replicas_at(jaco: &Jaco, compose: &Compose) -> BTreeMap<ServiceName, (At, String)> {
-    let composed = compose.services.iter().filter_map(|service| {
-        let (_, at) = service.deploy.replicas?;
-        let path = format!("services.{}.deploy.replicas", service.name);
-        Some((service.name.clone(), (at, path)))
-    });
-    let own = jaco.overrides.iter().filter_map(|entry| {
-        let replicas = entry.replicas.as_ref()?;
-        let name = ServiceName::new(&entry.service.value);
-        Some((name, (replicas.at, replicas.path.clone())))
-    });
-    composed.chain(own).collect()
 }
 
 /// Returns the compose document with `ports` replaced by the overrides in `jaco.yaml`.
@@ -227,6 +210,7 @@ fn deployment(
         networks: BTreeMap::new(),
         volumes: BTreeMap::new(),
         policies: BTreeMap::new(),
+        default_policy: VolumePolicy::default(),
         contents: contents.taken(),
         previews: None,
     };
@@ -529,9 +513,10 @@ fn service(
         manifest_hash: None,
         disposable,
         group: keys.and_then(|keys| keys.group.clone()),
-        shares_volumes: keys
-            .and_then(|keys| keys.shares_volumes.as_ref())
-            .is_some_and(|sharing| sharing.value),
+        bind_volumes: BTreeMap::new(),
+        unnamed_volumes: BTreeMap::new(),
+        shares_volumes: true,
+        is_sharing_implied: true,
         restarts_with,
         backup_timeouts: BTreeMap::new(),
         pre_start: composed.pre_start,
@@ -542,7 +527,7 @@ fn service(
         rollout: keys
             .and_then(|keys| Some(keys.rollout.as_ref()?.value))
             .unwrap_or_default(),
-        backup_on_update: false,
+
         image_update: keys.and_then(|keys| Some(keys.update.clone()?.value)),
         triggers,
         host_ports: composed.host_ports,

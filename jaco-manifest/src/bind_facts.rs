@@ -70,7 +70,7 @@ pub type FileOwners = BTreeMap<String, (u32, u32)>;
 /// The owners of each bind, by its path.
 pub(crate) type OwnersByBind = BTreeMap<String, BindOwners>;
 
-/// The path of each bind whose writes last, by service and by the target of its mount.
+/// The path of each bind that a node puts into a volume, by service and by the target of its mount.
 pub type LastingBinds = BTreeMap<ServiceName, BTreeMap<String, String>>;
 
 /// The part of a deployment's identity that it takes over from docker compose.

@@ -14,7 +14,7 @@ use crate::values::id::ServiceName;
 
 const FILE_SECTIONS: [&str; 2] = ["secrets", "configs"];
 
-/// A mount of a bind that is data, or may become data.
+/// A mount of a relative bind.
 #[derive(Clone, Debug)]
 pub struct BindMount {
     pub service: ServiceName,
@@ -25,11 +25,13 @@ pub struct BindMount {
     pub target: String,
     pub bound: BoundAs,
     pub is_file: bool,
+    /// True if its files are too many or too large for a list.
+    pub is_packed: bool,
     pub read_only: bool,
 }
 
 impl BindMount {
-    /// Returns true if the bind holds data, and is no copy of configuration.
+    /// Returns true if the bind is a volume to which the project contributes no files.
     pub fn is_data(&self) -> bool {
         self.bound.kind == BindKind::Data
     }
@@ -40,17 +42,23 @@ pub fn list(bundle: &Bundle, spec: &DeploymentSpec) -> Vec<BindMount> {
     if bundle.binds.is_empty() {
         return Vec::new();
     }
-    let Some(document) = document(bundle) else {
-        return Vec::new();
-    };
 
+    document(bundle).map_or_else(Vec::new, |document| list_in(&document, &bundle.binds, spec))
+}
+
+/// Works like [`list`] on a compose document.
+pub(crate) fn list_in(
+    document: &YamlNode,
+    binds: &BTreeMap<String, BoundAs>,
+    spec: &DeploymentSpec,
+) -> Vec<BindMount> {
     let describe = |service: &str, entry: &YamlNode| {
         let source = volume_source(entry)?;
         let path = paths::join_explicit("", source);
         let target = paths::without_slash(&volume_target(entry)?);
         let mounts = &spec.services.get(service)?.container.mounts;
         let mount = mounts.iter().find(|mount| mount.target == target)?;
-        let bound = *bundle.binds.get(&path)?;
+        let bound = *binds.get(&path)?;
 
         let is_file = match &mount.source {
             MountSource::Files(tree) if !bound.is_chosen => tree.is_file(),
@@ -64,6 +72,7 @@ pub fn list(bundle: &Bundle, spec: &DeploymentSpec) -> Vec<BindMount> {
             target,
             bound,
             is_file,
+            is_packed: matches!(&mount.source, MountSource::Files(tree) if tree.packed().is_some()),
             read_only: mount.read_only,
         })
     };

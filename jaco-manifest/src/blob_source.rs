@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::bundle::BoundAs;
+use super::data_volumes::KnownVolumes;
 use super::spec::{Content, FileEntry, PackedTree, TreeShape};
 use crate::project_files::FileError;
 
@@ -28,6 +30,10 @@ pub(crate) trait ContentSource {
     /// Returns true if `binds` in `jaco.yaml` overrides this absolute bind, which is then treated
     /// as a relative one.
     fn replaces_host_path(&self, path: &str) -> bool;
+    /// Returns the kinds of the binds that were requested, by path.
+    fn binds(&self) -> BTreeMap<String, BoundAs>;
+    /// Returns the facts about the deployment's existing volumes.
+    fn known_volumes(&self) -> KnownVolumes;
     /// Returns all blobs that were requested, by content hash.
     fn taken(&self) -> BTreeMap<String, Content>;
 }
@@ -57,8 +63,7 @@ pub(crate) enum ContentError {
     TooManyFiles { files: usize, limit: usize },
     #[error("files in your home directory are not sent by default")]
     InHome,
-    #[error("it contains files that are not text")]
-    NotText,
+
     #[error("a compose file from standard input has no base directory")]
     NoBaseDirectory,
     #[error("{path}: {error}")]
@@ -79,9 +84,10 @@ pub(crate) enum ContentError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BindKind {
-    /// Files bundled with the deployment. If they are writable, each container gets its own copy.
+    /// Files bundled with the deployment. If they are writable, they fill a volume, unless
+    /// `jaco.yaml` has chosen this kind: each container then gets its own copy.
     Config,
-    /// A managed volume.
+    /// A volume without files from the project.
     Data,
 }
 

@@ -13,6 +13,7 @@ use super::annotations::BundleFacts;
 use super::assemble::assemble;
 use super::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
 use super::bounds::MAX_MANIFEST;
+use super::data_volumes::KnownVolumes;
 use super::findings::Findings;
 use super::spec::{Content, DeploymentSpec, TreeShape};
 use super::{paths, yaml};
@@ -118,7 +119,7 @@ pub struct AcceptedLosses {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoundAs {
     pub kind: BindKind,
-    /// True if set in `jaco.yaml`, false if the client inferred it from the directory.
+    /// True if set in `jaco.yaml`, false if it follows from whether the path has files.
     pub is_chosen: bool,
 }
 
@@ -280,6 +281,14 @@ impl ContentSource for BundleFiles<'_> {
 
     fn replaces_host_path(&self, path: &str) -> bool {
         self.bundle.binds.contains_key(&paths::join("", path))
+    }
+
+    fn binds(&self) -> BTreeMap<String, BoundAs> {
+        self.bundle.binds.clone()
+    }
+
+    fn known_volumes(&self) -> KnownVolumes {
+        self.bundle.facts.known_volumes.clone()
     }
 
     fn taken(&self) -> BTreeMap<String, Content> {

@@ -164,15 +164,6 @@ impl Bundle {
         })
     }
 
-    /// Returns true if `jaco.yaml` has a `backup` for all volumes.
-    pub fn has_general_backup(&self) -> bool {
-        self.settings().is_some_and(|settings| {
-            settings
-                .get("backup")
-                .is_some_and(|backup| backup.as_text().and_then(parse_bool) != Some(false))
-        })
-    }
-
     fn settings(&self) -> Option<YamlNode> {
         let findings = Findings::default();
 

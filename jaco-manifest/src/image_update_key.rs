@@ -108,7 +108,7 @@ fn mistakes(spec: &DeploymentSpec, image: &str, policy: &ImageUpdatePolicy) -> V
             let path = unsaved_path(spec, service).filter(|_| policy.rolls)?;
             return Some(format!(
                 "a new image of {name} may convert its data in {path}; give that volume a backup \
-                 and set `backup.on_update`, list the path as `disposable`, or use `update: notify`"
+                 with `on_update`, list the path as `disposable`, or use `update: notify`"
             ));
         };
 
@@ -123,8 +123,8 @@ fn mistakes(spec: &DeploymentSpec, image: &str, policy: &ImageUpdatePolicy) -> V
 /// Returns a path at which the service writes to a named volume that no update takes a snapshot of.
 fn unsaved_path<'a>(spec: &DeploymentSpec, service: &'a ServiceSpec) -> Option<&'a str> {
     let is_saved = |key: &str| {
-        let policy = spec.policies.get(key);
-        service.backup_on_update && policy.is_some_and(|policy| policy.backup.is_some())
+        let backup = spec.policy(key).and_then(|policy| policy.backup.as_ref());
+        backup.is_some_and(|backup| backup.on_update != Some(false))
     };
 
     service

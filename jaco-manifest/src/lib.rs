@@ -31,6 +31,7 @@ pub mod classify;
 mod client_addresses;
 mod compose;
 mod container_spec;
+pub mod data_volumes;
 pub(crate) mod databases;
 pub mod document;
 pub mod dotenv;

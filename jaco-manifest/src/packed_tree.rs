@@ -19,7 +19,7 @@ use crate::values::hash::sha256_hex;
 const FOLDER: &str = ".";
 /// Maximum number of files in a bind that is listed. The form is part of the spec hash, so a lower
 /// number would replace running containers.
-const MAX_LISTED_FILES: usize = 3_000;
+pub(crate) const MAX_LISTED_FILES: usize = 3_000;
 /// Maximum size of the files in one pack, in bytes.
 const MAX_PACK_BYTES: usize = 4 << 20;
 /// Average size of a pack, if each file counts with [`FILE_WEIGHT`] more than its bytes.

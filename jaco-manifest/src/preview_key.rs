@@ -165,15 +165,19 @@ impl PreviewData {
 
 fn mistake(spec: &DeploymentSpec, key: &str, data: &PreviewData) -> Option<String> {
     let has_backup = spec
-        .policies
-        .get(key)
+        .policy(key)
         .is_some_and(|policy| policy.backup.is_some());
 
     if !spec.volumes.contains_key(key) {
         Some(format!("no service mounts a volume {key:?}"))
+    } else if spec.has_project_files(key) {
+        Some(format!(
+            "{key} gets the files of each preview's own commit; to fill it from a backup, \
+             set it to `data` in `binds`"
+        ))
     } else if !has_backup {
         Some(format!(
-            "previews get their data from a backup; set `backup` for volume {key:?}"
+            "previews get their data from a backup; turn on `backup` for volume {key:?}"
         ))
     } else if !data.scrub.is_empty() && data.scrub_service(spec, key).is_none() {
         Some(format!(

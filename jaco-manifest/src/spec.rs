@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::data_volumes::{hashed_name, split_unnamed};
 use super::extras::{ImageUpdatePolicy, JobTriggers, PreStartStep, PreviewPolicy, RolloutSettings};
 use super::paths::as_name;
 use super::route_rules::RouteRules;
 use super::schedule::Schedule;
+use super::volume_policy::VolumePolicy;
 use crate::values::hash::sha256_hex;
 use crate::values::id::{DeploymentName, Domain, NetworkName, NodeName, ServiceName, SpecHash};
 use crate::values::image_reference::Digest;
@@ -29,13 +31,17 @@ pub struct DeploymentSpec {
     pub services: BTreeMap<ServiceName, ServiceSpec>,
     /// The networks that at least one service uses, including `_default`.
     pub networks: BTreeMap<NetworkName, NetworkSpec>,
-    /// The named volumes that at least one service uses, by compose key.
+    /// The volumes that at least one service uses, by compose key, by the path of a relative bind,
+    /// or by `<service>:<path>` if they have no name.
     pub volumes: BTreeMap<String, VolumeSpec>,
     /// The blobs of secrets, configs and bundled files, by hex SHA-256.
     pub contents: BTreeMap<String, Content>,
-    /// The backups and standby copies of volumes, by compose key.
+    /// The backups and standby copies of the volumes that `jaco.yaml` lists, by key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub policies: BTreeMap<String, super::volume_policy::VolumePolicy>,
+    pub policies: BTreeMap<String, VolumePolicy>,
+    /// The policy of the volumes that have no entry in `policies`.
+    #[serde(default)]
+    pub default_policy: VolumePolicy,
     /// The rules for previews, if the deployment allows any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews: Option<PreviewPolicy>,
@@ -48,6 +54,13 @@ impl DeploymentSpec {
         key: &'a str,
     ) -> impl Iterator<Item = (&'a ServiceName, &'a ServiceSpec)> {
         (self.services.iter()).filter(move |(_, it)| it.volume_keys().any(|it| it == key))
+    }
+
+    /// Returns the backups and standby copies that the files set or imply for a volume.
+    pub fn policy(&self, key: &str) -> Option<&VolumePolicy> {
+        self.volumes.get(key).filter(|volume| volume.is_plain())?;
+
+        Some(self.policies.get(key).unwrap_or(&self.default_policy))
     }
 
     /// Returns the large binds, each of them once.
@@ -81,8 +94,8 @@ impl DeploymentSpec {
         privileged.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Returns true if all replicas of a service run on the node of its volumes: because
-    /// `jaco.yaml` sets `volumes: shared`, or because another service mounts one of them.
+    /// Returns true if all replicas of a service run on the node of its volumes. Only
+    /// `volumes: per-node` prevents that, and only if no other service mounts one of them.
     ///
     /// A service that runs once on each of several nodes neither shares volumes nor ties others.
     pub fn shares_volumes(&self, service: &ServiceSpec) -> bool {
@@ -91,7 +104,9 @@ impl DeploymentSpec {
             users.count() > 1
         };
         let is_plain = |key: &&str| self.volumes.get(*key).is_some_and(VolumeSpec::is_plain);
-        let mut keys = service.volume_keys().filter(is_plain).peekable();
+        let mounts = service.container.mounts.iter();
+        let keys = mounts.filter_map(|mount| service.volume_of(mount));
+        let mut keys = keys.filter(is_plain).peekable();
 
         keys.peek().is_some()
             && !service.spans_nodes()
@@ -111,9 +126,11 @@ impl DeploymentSpec {
         let mut mounts = service.container.mounts.iter().filter(|it| !it.read_only);
         service.is_stateful()
             && !self.shares_volumes(service)
-            && mounts.any(|mount| match &mount.source {
-                MountSource::Volume { key, .. } => self.volumes.get(key).is_some_and(is_local),
-                _ => false,
+            && mounts.any(|mount| {
+                let volume = service
+                    .volume_of(mount)
+                    .and_then(|key| self.volumes.get(key));
+                volume.is_some_and(is_local)
             })
     }
 }
@@ -195,12 +212,23 @@ pub struct ServiceSpec {
     /// Mount paths of anonymous volumes that do not need to outlive a container.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub disposable: BTreeSet<String>,
+    /// The key of the volume behind each bind that has files and is data, by its path in the
+    /// container.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub bind_volumes: BTreeMap<String, String>,
+    /// The key of each volume without a name, by its path. One that only the image declares is
+    /// added when a node reports it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unnamed_volumes: BTreeMap<String, String>,
     /// The services of one group are replaced one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
     /// True if all replicas use the same volumes, on one node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shares_volumes: bool,
+    /// True if `jaco.yaml` does not set `volumes` for the service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_sharing_implied: bool,
     /// The dependencies after whose replacement this service is restarted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub restarts_with: BTreeSet<ServiceName>,
@@ -220,9 +248,7 @@ pub struct ServiceSpec {
     /// The canary of rollouts, and whether their responses are judged.
     #[serde(default, skip_serializing_if = "RolloutSettings::is_default")]
     pub rollout: RolloutSettings,
-    /// True if the volumes of this service are backed up before an update that may change them.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub backup_on_update: bool,
+
     /// The reaction to a new image under the service's tag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_update: Option<ImageUpdatePolicy>,
@@ -244,14 +270,6 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// Returns the compose keys of the named volumes that the service mounts.
-    pub fn volume_keys(&self) -> impl Iterator<Item = &str> {
-        (self.container.mounts.iter()).filter_map(|mount| match &mount.source {
-            MountSource::Volume { key, .. } => Some(key.as_str()),
-            _ => None,
-        })
-    }
-
     /// Returns true if the placement puts each of several replicas on a different node.
     pub fn spans_nodes(&self) -> bool {
         match self.placement {
@@ -296,7 +314,7 @@ impl ServiceSpec {
                 MountSource::Volume { .. } => true,
                 MountSource::Bind(bind) => !bind.is_system_file(),
                 MountSource::Anonymous => self.keeps(&mount.target),
-                _ => false,
+                _ => self.volume_of(mount).is_some(),
             })
     }
 
@@ -454,6 +472,9 @@ pub struct VolumeSpec {
     pub driver: Option<String>,
     pub driver_opts: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
+    /// True for the volume of a bind of a single file.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_file: bool,
 }
 
 impl VolumeSpec {
@@ -465,8 +486,13 @@ impl VolumeSpec {
 
     /// Returns the default spec for the volume `key` of a deployment.
     pub fn of(deployment: &str, key: &str) -> Self {
+        let engine_name = match split_unnamed(key) {
+            Some(_) => hashed_name(deployment, key),
+            None => format!("jaco_{deployment}_{}", as_name(key)),
+        };
+
         Self {
-            engine_name: format!("jaco_{deployment}_{}", as_name(key)),
+            engine_name,
             ..Self::default()
         }
     }

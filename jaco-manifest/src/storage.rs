@@ -48,6 +48,7 @@ impl DeploymentSpec {
                 _ => MountStorage::Volume,
             },
             MountSource::Anonymous if service.keeps(&mount.target) => MountStorage::Volume,
+            MountSource::Files(_) if service.volume_of(mount).is_some() => MountStorage::Volume,
             MountSource::Bind(bind) if !bind.is_system_file() => {
                 let path = normal(&bind.path);
                 if is_volatile(&path) || service.disposable.contains(&mount.target) {
@@ -65,12 +66,13 @@ impl DeploymentSpec {
         let mounts = service.container.mounts.iter();
 
         service.is_stateful()
+            && !service.has_unnamed_volume()
             && mounts
                 .map(|mount| self.storage(service, mount))
                 .all(|storage| matches!(storage, MountStorage::None | MountStorage::Remote))
     }
 
-    /// Returns the Docker names of a service's named volumes that are on one node.
+    /// Returns the Docker names of a service's volumes that are on one node.
     pub fn local_volumes<'a>(&'a self, service: &'a ServiceSpec) -> impl Iterator<Item = &'a str> {
         service
             .volume_keys()
@@ -105,7 +107,7 @@ impl DeploymentSpec {
     }
 
     /// Returns true if all replicas of a service run on the node of its host data: because another
-    /// service mounts that too, or because `jaco.yaml` sets `volumes: shared`.
+    /// service mounts that too, or because `jaco.yaml` does not set `volumes: per-node`.
     pub fn shares_host_data(&self, service: &ServiceSpec) -> bool {
         let users = |path: &str| {
             self.tying_services()

@@ -1,4 +1,4 @@
-//! Decodes `backup` and `volumes` of `jaco.yaml`.
+//! Decodes `backup`, `standby`, `promote_after` and `volumes` of `jaco.yaml`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,14 +8,17 @@ use super::read::schedule::schedule;
 use super::read::{
     Fields, Located, View, boolean, bytes, duration, integer, list, located, map, non_empty,
 };
-use super::schedule::Schedule;
+use super::schedule::{Concurrency, Schedule};
 use super::spec::DeploymentSpec;
-use super::volume_policy::{BackupPolicy, DEFAULT_PAUSE, MAX_COPIED_VOLUMES, VolumePolicy};
+use super::volume_policy::{
+    BackupPolicy, DEFAULT_PAUSE, DEFAULT_STANDBY, MAX_COPIED_VOLUMES, VolumePolicy,
+};
 use super::yaml::scalar::parse_bool;
 use crate::values::id::ServiceName;
 use crate::values::time::format_duration;
 use crate::volume_policy::COMMAND_TIMEOUT;
 
+const DEFAULT_SCHEDULE: &str = "30 3 * * *";
 const DEFAULT_KEEP: u32 = 14;
 const MAX_KEEP: i64 = 1_000;
 const DEFAULT_TEST_EVERY: Duration = Duration::from_secs(86_400);
@@ -26,34 +29,37 @@ const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 /// Minimum rate limit, in bytes per second.
 const MIN_RATE: u64 = 64 << 10;
 
-/// The decoded `backup` and `volumes` keys.
+/// The decoded keys.
 #[derive(Default)]
 pub(crate) struct VolumeSettings {
-    /// The backups of volumes that have no entry.
-    pub(crate) backup: Option<Located<BackupPolicy>>,
+    /// The policy of volumes that have no entry.
+    default: VolumePolicy,
+    /// The position of the top-level `backup`, unless that is missing or off.
+    pub(crate) backup: Option<Located<()>>,
     pub(crate) entries: BTreeMap<String, Located<VolumePolicy>>,
     /// The `backup.timeout` of the entries that set one.
     timeouts: BTreeMap<String, Duration>,
-    /// The value of `backup.on_update`.
-    on_update: bool,
 }
 
 impl VolumeSettings {
     pub(crate) fn decode(fields: &mut Fields<'_>) -> Self {
-        let backup = fields.take("backup", located(|view| Some(backup(view, None, false)?.0)));
-        let inherited = backup.as_ref().map(|it| &it.value);
-        let decoded = fields.take_or_default("volumes", |it| {
-            map(located(|it| entry(it, inherited)))(it.at_most(MAX_COPIED_VOLUMES)?)
+        let (default, _) = policy(fields, &implied(), false);
+        let decoded = fields.take_or_default("volumes", |view| {
+            map(located(|view| entry(view, &default)))(view.at_most(MAX_COPIED_VOLUMES)?)
         });
 
-        let on_update = fields
+        let backup = fields
             .view
             .node
             .get("backup")
-            .and_then(|backup| backup.get("on_update"));
+            .filter(|_| default.backup.is_some());
         let mut settings = Self {
-            backup,
-            on_update: on_update.and_then(|node| parse_bool(node.as_text()?)) == Some(true),
+            backup: backup.map(|node| Located {
+                value: (),
+                at: node.at,
+                path: "backup".to_owned(),
+            }),
+            default,
             ..Self::default()
         };
         for (name, Located { value, at, path }) in decoded {
@@ -78,67 +84,99 @@ impl VolumeSettings {
         }
     }
 
-    /// Stores `on_update` with the services that mount a volume with backups.
-    pub(crate) fn store_on_update(&self, spec: &mut DeploymentSpec) {
-        let has_backup = |key: &str| {
-            spec.policies
-                .get(key)
-                .is_some_and(|policy| policy.backup.is_some())
-        };
+    /// Stores the policies. An entry for a volume without a name applies once a node reports it.
+    pub(crate) fn store_policies(&self, spec: &mut DeploymentSpec) {
+        spec.default_policy = self.default.clone();
 
-        for service in spec.services.values_mut() {
-            if self.on_update && service.volume_keys().any(has_backup) {
-                service.backup_on_update = true;
-            }
+        for (name, entry) in &self.entries {
+            let key = spec.volumes.keys().find(|key| is_same_path(key, name));
+            spec.policies
+                .insert(key.unwrap_or(name).clone(), entry.value.clone());
         }
     }
+}
 
-    /// Returns the policy of each volume that has one, by key.
-    pub(crate) fn policies(&self, spec: &DeploymentSpec) -> BTreeMap<String, VolumePolicy> {
-        let copyable = spec
-            .volumes
-            .iter()
-            .take(MAX_COPIED_VOLUMES)
-            .filter(|(_, volume)| volume.is_plain());
-        let policies = copyable.filter_map(|(key, _)| {
-            let own = self.entries.iter().find(|(it, _)| is_same_path(key, it));
-            let policy = match own {
-                Some((_, entry)) => entry.value.clone(),
-                None => VolumePolicy {
-                    backup: Some(self.backup.as_ref()?.value.clone()),
-                    pause: Some(DEFAULT_PAUSE),
-                    ..VolumePolicy::default()
-                },
-            };
-            Some((key.clone(), policy))
-        });
-        policies.collect()
+/// Returns the protection that a volume gets without any key.
+fn implied() -> VolumePolicy {
+    VolumePolicy {
+        backup: Some(BackupPolicy {
+            is_implied: true,
+            ..daily()
+        }),
+        standby: Some(DEFAULT_STANDBY),
+        is_standby_implied: true,
+        promote_after: None,
+        pause: Some(DEFAULT_PAUSE),
+    }
+}
+
+fn daily() -> BackupPolicy {
+    BackupPolicy {
+        schedule: Schedule {
+            cron: DEFAULT_SCHEDULE.to_owned(),
+            timezone: "UTC".to_owned(),
+            concurrency: Concurrency::default(),
+        },
+        is_implied: false,
+        on_update: None,
+        keep: DEFAULT_KEEP,
+        test_every: DEFAULT_TEST_EVERY,
+        rate_limit: None,
+        service: None,
+        before: Vec::new(),
+        after: Vec::new(),
+        check: Vec::new(),
     }
 }
 
 /// Decodes the policy of one volume, and the timeout of its commands.
-fn entry(
-    view: View<'_>,
-    inherited: Option<&BackupPolicy>,
-) -> Option<(VolumePolicy, Option<Duration>)> {
+fn entry(view: View<'_>, default: &VolumePolicy) -> Option<(VolumePolicy, Option<Duration>)> {
     let mut fields = view.fields()?;
-    let own = fields.take("backup", or_off(|it| backup(it, inherited, true)));
+    let (mut policy, timeout) = policy(&mut fields, default, true);
     let pause = fields.take("pause", or_off(at_least(Duration::from_secs(1))));
-    let (backup, timeout) = match own {
-        Some(own) => own.unzip(),
-        None => (inherited.cloned(), None),
-    };
-    let policy = VolumePolicy {
-        backup,
-        standby: fields.take("standby", at_least(MIN_STANDBY)),
-        promote_after: fields.take("promote_after", |it| match view.node.get("standby") {
-            Some(_) => at_least(MIN_PROMOTE_AFTER)(it),
-            None => it.invalid("promote_after requires standby, such as `standby: 5m`"),
-        }),
-        pause: pause.unwrap_or(Some(DEFAULT_PAUSE)),
-    };
+    policy.pause = pause.unwrap_or(policy.pause);
+
     fields.close_without_extensions();
-    Some((policy, timeout.flatten()))
+    Some((policy, timeout))
+}
+
+/// Decodes the keys that both the deployment and one volume can have. Also returns the timeout of
+/// the backup's commands.
+fn policy(
+    fields: &mut Fields<'_>,
+    inherited: &VolumePolicy,
+    is_of_volume: bool,
+) -> (VolumePolicy, Option<Duration>) {
+    let mut policy = inherited.clone();
+    let mut timeout = None;
+
+    let own = or_off(|view| backup(view, inherited.backup.as_ref(), is_of_volume));
+    if let Some(own) = fields.take("backup", own) {
+        timeout = own.as_ref().and_then(|(_, timeout)| *timeout);
+        policy.backup = own.map(|(backup, _)| backup);
+    }
+    if let Some(standby) = fields.take("standby", or_off(at_least(MIN_STANDBY))) {
+        policy.standby = standby;
+        policy.is_standby_implied = false;
+    }
+
+    let is_off = policy.standby.is_none() && !policy.is_standby_implied;
+    let after = fields.take("promote_after", |view| {
+        let after = or_off(at_least(MIN_PROMOTE_AFTER))(view)?;
+        if is_off && after.is_some() {
+            return view.invalid("promote_after needs a standby copy, such as `standby: 5m`");
+        }
+        Some(after)
+    });
+    policy.promote_after = after.unwrap_or(policy.promote_after).filter(|_| !is_off);
+
+    // Data that needs no backup needs no other copy either, unless a key asks for one.
+    if policy.is_standby_implied {
+        policy.is_standby_implied = policy.promote_after.is_none();
+        policy.standby =
+            (policy.backup.is_some() || policy.promote_after.is_some()).then_some(DEFAULT_STANDBY);
+    }
+    (policy, timeout)
 }
 
 /// Decodes a cron expression, or a mapping whose missing keys are inherited. Also returns the
@@ -148,28 +186,26 @@ fn backup(
     inherited: Option<&BackupPolicy>,
     allows_commands: bool,
 ) -> Option<(BackupPolicy, Option<Duration>)> {
-    let with_schedule = |schedule| BackupPolicy {
-        schedule,
-        keep: inherited.map_or(DEFAULT_KEEP, |it| it.keep),
-        test_every: inherited.map_or(DEFAULT_TEST_EVERY, |it| it.test_every),
-        rate_limit: inherited.and_then(|it| it.rate_limit),
-        service: None,
-        before: Vec::new(),
-        after: Vec::new(),
-        check: Vec::new(),
+    let defaults = BackupPolicy {
+        is_implied: false,
+        ..inherited.cloned().unwrap_or_else(daily)
     };
     if view.node.as_text().is_some() {
-        return Some((with_schedule(backup_schedule(view)?), None));
+        let schedule = backup_schedule(view)?;
+        return Some((
+            BackupPolicy {
+                schedule,
+                ..defaults
+            },
+            None,
+        ));
     }
     let mut fields = view.fields()?;
-    let schedule = match inherited {
-        Some(it) => (fields.take("schedule", backup_schedule)).or(Some(it.schedule.clone())),
-        None => fields.require("schedule", backup_schedule),
-    };
+    let schedule = fields.take("schedule", backup_schedule);
     let keep = fields.take("keep", integer(1, MAX_KEEP));
     let test_every = fields.take("test_every", at_least(Duration::from_secs(60)));
     let rate_limit = fields.take("rate_limit", rate);
-    fields.take("on_update", |view| {
+    let on_update = fields.take("on_update", |view| {
         if allows_commands {
             return view.invalid("on_update covers all volumes: move it to the top-level backup");
         }
@@ -203,9 +239,12 @@ fn backup(
         }
     });
     fields.close_without_extensions();
-    let defaults = with_schedule(schedule?);
+
     let keep = keep.and_then(|it| u32::try_from(it).ok());
     let policy = BackupPolicy {
+        schedule: schedule.unwrap_or(defaults.schedule),
+        is_implied: false,
+        on_update: on_update.or(defaults.on_update),
         keep: keep.unwrap_or(defaults.keep),
         test_every: test_every.unwrap_or(defaults.test_every),
         rate_limit: rate_limit.or(defaults.rate_limit),
@@ -213,7 +252,6 @@ fn backup(
         before,
         after,
         check,
-        ..defaults
     };
     Some((policy, timeout))
 }

@@ -12,6 +12,8 @@ pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
 
 /// The default for the longest pause of a volume's containers during a copy.
 pub const DEFAULT_PAUSE: Duration = Duration::from_secs(60);
+/// The interval of a standby copy that `jaco.yaml` does not set.
+pub const DEFAULT_STANDBY: Duration = Duration::from_secs(300);
 /// Maximum number of volumes in a deployment whose volumes are copied.
 pub const MAX_COPIED_VOLUMES: usize = 256;
 
@@ -21,6 +23,9 @@ pub struct VolumePolicy {
     pub backup: Option<BackupPolicy>,
     /// The interval at which a copy on a second node is updated.
     pub standby: Option<Duration>,
+    /// True if `jaco.yaml` does not set `standby`, which then needs several nodes.
+    #[serde(default)]
+    pub is_standby_implied: bool,
     /// The time after the loss of the volume's node at which the standby copy is promoted.
     pub promote_after: Option<Duration>,
     /// The longest pause of the volume's containers, or `None` to copy while they run.
@@ -31,6 +36,13 @@ pub struct VolumePolicy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupPolicy {
     pub schedule: Schedule,
+    /// True if `jaco.yaml` does not set `backup`, which then needs a store.
+    #[serde(default)]
+    pub is_implied: bool,
+    /// The setting for a backup before each update that may change the volume. Unless it is set,
+    /// there is one if the store can take it.
+    #[serde(default)]
+    pub on_update: Option<bool>,
     /// Number of backups to keep.
     pub keep: u32,
     /// Minimum time between two backups that get a test restore.

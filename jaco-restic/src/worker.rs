@@ -14,7 +14,7 @@ use crate::failure::{JobResult, Warnings};
 use crate::marks::MarkFolder;
 use crate::repository::{FileCalls, Repository, RepositoryFolder, prune, repair};
 use crate::restore::{Restore, VolumePlace};
-use crate::tree::{RootIds, stamp};
+use crate::tree::RootIds;
 use crate::{edits, import};
 
 /// The surroundings of a worker.
@@ -116,7 +116,7 @@ impl Worker {
             WorkerJob::SetOwners(owners) => {
                 edits::set_owners(&self.place(request).data, owners, self.host.root_ids)?;
             }
-            WorkerJob::Stamp => outcome.stamp = stamp(&self.place(request).data)?,
+
             WorkerJob::Mark(to) => outcome.generation = self.marks(request).advance(*to)?,
             WorkerJob::Import => import::receive(
                 &self.place(request).data,

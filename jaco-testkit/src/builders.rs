@@ -19,6 +19,7 @@ use jaco_core::manifest::spec::{
     ContainerSpec, DeploymentSpec, Mount, MountSource, NetworkAttachment, NetworkSpec, Resources,
     ServiceSpec,
 };
+use jaco_core::manifest::volume_policy::VolumePolicy;
 use jaco_core::node::containers::replacement;
 use jaco_core::scheduler::{self, Planner, plan};
 use jaco_core::time::Timestamp;
@@ -267,6 +268,7 @@ pub fn deployment(
         .flat_map(|service| service.networks.keys().cloned());
     DeploymentSpec {
         policies: BTreeMap::new(),
+        default_policy: VolumePolicy::default(),
         name: DeploymentName::new(name),
         acme: true,
         acme_email: None,

@@ -237,7 +237,16 @@ pub(super) async fn snapshot(context: &Context, args: CreateBackupArgs) -> Resul
             size(backup.added_bytes)
         ),
         _ => format!("Backing up {}", row.name()),
-    })
+    })?;
+
+    if request.volume.is_empty() && !status.left_out.is_empty() {
+        return Err(Failure::NotConverged(format!(
+            "the backup leaves out {}; move that data to a named volume, or list its path as \
+             `disposable` in jaco.yaml",
+            status.left_out.join(", ")
+        )));
+    }
+    Ok(())
 }
 
 /// Prints the cause while the store cannot be read. A node retries for minutes before it reports a

@@ -1,6 +1,5 @@
 //! The deployments that `jaco undelete` can bring back.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,8 +17,6 @@ pub(crate) struct DeletionRecord {
     pub(crate) at: Timestamp,
     /// The deployment with its lasting revisions.
     pub(crate) deployment: Arc<Deployment>,
-    /// The volumes that were removed with the deployment.
-    pub(crate) unnamed_volumes: BTreeSet<String>,
 }
 
 impl DeletionRecord {

@@ -7,7 +7,9 @@ use std::net::Ipv4Addr;
 use super::addresses::Scope;
 use super::deployment::{Deployment, Replica};
 use super::previews::PreviewRecord;
+use super::queries::volume_users::mounted_volumes;
 use super::state::ClusterState;
+use super::volumes::{InstanceState, VolumeLoss};
 use crate::id::{DeploymentName, NodeName, ReplicaId};
 
 /// An invariant that a state breaks.
@@ -27,6 +29,8 @@ pub enum BrokenInvariant {
     SharedSubnet(Scope),
     #[error("volume {0} is recorded on {1}, which is no member")]
     StrandedVolume(String, NodeName),
+    #[error("replica {0} serves, although its node has no usable instance of volume {1}")]
+    UnusableVolume(ReplicaId, String),
     #[error("preview {0} is open, but has no deployment")]
     EmptyPreview(DeploymentName),
 }
@@ -81,12 +85,29 @@ fn check_subnets(state: &ClusterState, found: &mut Vec<BrokenInvariant>) {
 }
 
 fn check_volumes(state: &ClusterState, found: &mut Vec<BrokenInvariant>) {
-    for (volume, holders) in state.volumes.values().flatten() {
-        let gone = holders
-            .keys()
-            .filter(|node| !state.nodes.contains_key(*node));
-        found
-            .extend(gone.map(|node| BrokenInvariant::StrandedVolume(volume.clone(), node.clone())));
+    for (name, volume) in state.volumes.values().flatten() {
+        for (node, instance) in &volume.instances {
+            let is_lost_with_node = instance.state == InstanceState::Lost(VolumeLoss::NodeRemoved);
+            if !state.nodes.contains_key(node) && !is_lost_with_node {
+                found.push(BrokenInvariant::StrandedVolume(name.clone(), node.clone()));
+            }
+        }
+    }
+
+    for deployment in state.deployments.values() {
+        let replicas = deployment.replicas.values();
+        for replica in replicas.filter(|replica| replica.is_serving()) {
+            let is_usable = |volume: &&str| {
+                state
+                    .instance(&deployment.name, volume, &replica.node)
+                    .is_some_and(InstanceState::is_usable)
+            };
+            let unusable = mounted_volumes(deployment, replica).find(|volume| !is_usable(volume));
+
+            found.extend(unusable.map(|volume| {
+                BrokenInvariant::UnusableVolume(replica.id.clone(), volume.to_owned())
+            }));
+        }
     }
 }
 

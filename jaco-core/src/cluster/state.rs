@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use super::addresses::{Pool, Scope, Subnet};
 use super::audit::{AuditTrail, Event};
 use super::backup::schedule::BackupSchedule;
-use super::bind_owners::BindOwnerRecord;
 use super::cert_names::overlaps;
 use super::certs::{Account, Certificate, ImportedCertificate};
 use super::commit_log::{BuildOutputs, CommitLog};
@@ -27,8 +26,6 @@ use super::epoch::EpochRecord;
 use super::exposure::ApiExposure;
 use super::files::{self, ClusterFiles, FileVersion};
 use super::floating::FloatingRecord;
-use super::generations::GenerationRecord;
-use super::host_data::HostDataRecord;
 use super::images::ImageGaps;
 use super::incidents::Notifications;
 use super::key_records::Keys;
@@ -37,7 +34,6 @@ use super::mesh_pool::MeshPool;
 use super::node::{Node, NodeStatus};
 use super::occupied_ports::OccupiedPorts;
 use super::outcome::Outcome;
-use super::per_node_losses::PerNodeLosses;
 use super::previews::PreviewRecord;
 use super::registry_logins::RegistryCredentials;
 use super::replica::Replica;
@@ -47,7 +43,7 @@ use super::sources::SourceRecord;
 use super::store_record::StoreRecord;
 use super::token::{JoinToken, OperatorToken};
 use super::volume_copies::{SnapshotStore, VolumeCopies};
-use super::volumes::VolumeNodes;
+use super::volumes::Volumes;
 use crate::error::{Error, ErrorCode};
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, MemberId, NetworkName, NodeName, ReplicaId,
@@ -104,8 +100,8 @@ pub struct ClusterState {
     pub registries: RegistryCredentials,
     /// Incidents and their receivers.
     pub notifications: Notifications,
-    /// The nodes that hold the volumes of each deployment, including deleted deployments.
-    pub volumes: OrdMap<DeploymentName, VolumeNodes>,
+    /// The volumes of each deployment, including deleted deployments.
+    pub volumes: OrdMap<DeploymentName, Volumes>,
     /// The backups, standby copies and transfers of volumes.
     pub volume_copies: VolumeCopies,
     /// The /24 of each (deployment, network), with the addresses in use.
@@ -146,10 +142,6 @@ pub struct ClusterState {
     pub(crate) build_outputs: OrdMap<DeploymentName, BuildOutputs>,
     pub(crate) image_gaps: OrdMap<DeploymentName, ImageGaps>,
     pub(crate) lineage: OrdMap<DeploymentName, LineageRecord>,
-    pub(crate) generations: OrdMap<DeploymentName, GenerationRecord>,
-    pub(crate) host_data: OrdMap<DeploymentName, HostDataRecord>,
-    pub(crate) per_node_losses: OrdMap<DeploymentName, PerNodeLosses>,
-    pub(crate) bind_owners: OrdMap<DeploymentName, BindOwnerRecord>,
     pub(crate) dns_zones: OrdMap<Domain, ManagedZone>,
     pub(crate) resolved_domains: ResolvedDomains,
     pub(crate) floating: OrdMap<IpAddr, FloatingRecord>,
@@ -200,10 +192,6 @@ rows!(ClusterState {
         build_outputs,
         image_gaps,
         lineage,
-        generations,
-        host_data,
-        per_node_losses,
-        bind_owners,
         dns_zones,
         floating
     ],
@@ -336,16 +324,6 @@ impl ClusterState {
             .values()
             .find_map(|deployment| deployment.replicas.get(id))
             .ok_or_else(|| Error::new(ErrorCode::ReplicaNotFound, format!("no replica \"{id}\"")))
-    }
-
-    /// Returns the nodes that hold a volume, given its Docker name.
-    pub fn holders(
-        &self,
-        deployment: &DeploymentName,
-        volume: &str,
-    ) -> impl Iterator<Item = &NodeName> + use<'_> {
-        let nodes = self.volumes.get(deployment).and_then(|it| it.get(volume));
-        nodes.into_iter().flat_map(BTreeMap::keys)
     }
 
     /// Returns the number of addresses available at `now` in a deployment's network.
@@ -513,10 +491,6 @@ impl ClusterState {
         self.build_outputs = filter_keys(&self.build_outputs, &is_kept);
         self.image_gaps = filter_keys(&self.image_gaps, &is_kept);
         self.lineage = filter_keys(&self.lineage, &is_kept);
-        self.generations = filter_keys(&self.generations, &is_kept);
-        self.host_data = filter_keys(&self.host_data, &is_kept);
-        self.per_node_losses = filter_keys(&self.per_node_losses, &is_kept);
-        self.bind_owners = filter_keys(&self.bind_owners, &is_kept);
     }
 
     /// Keeps the imported names that satisfy `is_kept`, and the certificates that still have one.

@@ -16,7 +16,7 @@ use super::restore_options::RestoreOptions;
 use super::rows::rows;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName};
-use crate::manifest::bind_facts::FileOwners;
+
 use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
 
@@ -68,11 +68,6 @@ pub struct CopyRecord {
     pub arrival: Option<Arrival>,
     /// The id of the latest abandoned transfer, with the reason.
     pub abandoned: Option<(u64, String)>,
-    /// The nodes that still have the volume from before a transfer.
-    pub former: BTreeMap<NodeName, FormerCopy>,
-    /// The node that had the only copy, and has lost it or was removed. While this is set, the
-    /// volume's services wait and nothing is copied from it.
-    pub lost_with: Option<NodeName>,
 }
 
 /// The contents of a volume at one moment, stored in a repository.
@@ -112,16 +107,6 @@ pub enum CopyKind {
     Backup,
     Test,
     Standby,
-}
-
-/// A volume on a node that no longer holds it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum FormerCopy {
-    /// All of its data has moved, so the node removes it.
-    Moved,
-    /// It may have newer data, so only an operator removes it.
-    SetAside,
 }
 
 /// A completed transfer.
@@ -404,8 +389,8 @@ pub enum CopyFinding {
     BackupsRemoved(usize),
     /// A transfer could not copy something, such as an extended attribute.
     Inexact(String),
-    /// A container has written to this node's copy of a relative bind.
-    BindWritten,
+    /// The node has the volume's data in the Docker volume with this name.
+    Located(String),
     /// The volume is older than a copy that was taken from it.
     VolumeOutdated,
     /// This node has joined again, with the volume that was lost with it.
@@ -416,6 +401,4 @@ pub enum CopyFinding {
     BackupFound(VolumeSnapshot),
     /// Like `VolumeMissing`, while replicas on other nodes have their own.
     PerNodeVolumeMissing,
-    /// Containers have given the files in the copy of a bind these owners.
-    BindOwnersSet(FileOwners),
 }

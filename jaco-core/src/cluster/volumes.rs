@@ -1,18 +1,225 @@
-//! The location of deployments' volumes, and the operations that operators can run on them.
+//! The places where containers write, and the instances that nodes have of them.
+//!
+//! Named volumes, volumes without a name, writable binds, paths of the host and external volumes
+//! are all a [`Volume`]. It has an [`Instance`] on each node that has its data, is about to, or has
+//! lost it. `volumes/decide/instances.rs` makes every change of an instance's state:
+//!
+//! ```text
+//!  placed     started                  moved away
+//! ──▶ Planned ──▶ Ready ◀─ Unverified  ┌──▶ Moved ──▶ removed by its node
+//!                 │   ▲ └──────────────┤
+//!        vanished ▼   │ returned,      └──▶ SetAside ──▶ removed by an operator
+//!                 Lost  restored, adopted   replaced by a copy elsewhere
+//! ```
+//!
+//! 1. Only a `Planned` instance is created empty, and none returns to that state.
+//! 2. A container starts only on instances of its own node that are neither lost nor replaced.
+//! 3. A volume changes its node only when a transfer completes, which retires the old instance.
+//! 4. A loss ends when the same data returns, or by a choice: a restore, a promotion, an adoption
+//!    or a removal. An unreachable node is no loss.
+//! 5. Data that a copy has replaced is set aside, and only a command removes it. The records
+//!    outlive replicas, deployments and nodes.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::audit::EventType;
-use crate::id::{DeploymentName, NodeName, ServiceName};
-use crate::manifest::spec::ServiceSpec;
+use super::state::ClusterState;
+use crate::id::{DeploymentName, NodeName};
+use crate::manifest::data_volumes::split_unnamed;
+use crate::manifest::spec::VolumeSpec;
+use crate::time::Timestamp;
 
-/// The nodes that hold a deployment's volumes, by Docker volume name. Each node maps to the log
-/// index at which the volume was last used there.
-///
-/// Anonymous volumes are keyed by [`unnamed_key`] instead, since each replica has its own.
-pub type VolumeNodes = BTreeMap<String, BTreeMap<NodeName, u64>>;
+/// The volumes of a deployment, by their Docker names or by their paths on the host.
+pub type Volumes = BTreeMap<String, Volume>;
+
+/// A place where containers write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volume {
+    /// The name in commands: a key of the compose file, a path, or `<service>:<path>`.
+    pub key: String,
+    pub source: VolumeSource,
+    pub instances: BTreeMap<NodeName, Instance>,
+    #[serde(default)]
+    pub history: VolumeHistory,
+}
+
+/// The kind of mount that a volume comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeSource {
+    Named,
+    /// A relative bind.
+    Bind,
+    Unnamed,
+    /// A path of the host, or an external volume. JACO neither creates nor copies these.
+    Host,
+}
+
+/// The data of a volume on one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Instance {
+    pub state: InstanceState,
+    /// The index of the state at which it was used last.
+    pub last_used: u64,
+}
+
+/// The state of an [`Instance`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum InstanceState {
+    /// A replica or a transfer is assigned to the node, which has yet to report the volume.
+    Planned,
+    /// It may have data, and its node has yet to report its name in Docker.
+    Unverified,
+    Ready,
+    Lost(VolumeLoss),
+    /// All of its data has moved, so the node removes it.
+    Moved,
+    /// A copy on another node has replaced it, and it may have newer data.
+    SetAside,
+}
+
+/// The way in which an instance was lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeLoss {
+    NodeRemoved,
+    /// Docker no longer has it.
+    Missing,
+    /// Like `Missing`, while replicas on other nodes have their own. Only those of this node wait.
+    MissingPerNode,
+    /// It is older than a copy that was taken from it.
+    Outdated,
+}
+
+/// The descent of a volume's data. See `docs/adr/0052-lineage.md`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeHistory {
+    /// The generation that an operator has abandoned for older data.
+    pub adopted: Option<Timestamp>,
+    /// The node that has marked the generation next to the data. A disk from before has no mark.
+    pub marked_by: Option<NodeName>,
+    /// The snapshot that it was last restored from, and the time of that restore.
+    pub restored: Option<(String, Timestamp)>,
+    /// For a bind, the revision whose files it has.
+    pub files_of: Option<u64>,
+}
+
+impl InstanceState {
+    /// Returns true if the volume's services belong on the node, even if they must wait there.
+    pub fn is_held(self) -> bool {
+        !matches!(
+            self,
+            Self::Lost(VolumeLoss::NodeRemoved) | Self::Moved | Self::SetAside
+        )
+    }
+
+    /// Returns true if a container may mount the instance.
+    pub fn is_usable(self) -> bool {
+        matches!(self, Self::Planned | Self::Unverified | Self::Ready)
+    }
+}
+
+impl Volume {
+    /// Returns the nodes that hold the volume, each with the index of its last use there.
+    pub fn holders(&self) -> impl Iterator<Item = (&NodeName, u64)> {
+        self.instances
+            .iter()
+            .filter(|(_, instance)| instance.state.is_held())
+            .map(|(node, instance)| (node, instance.last_used))
+    }
+
+    /// Returns the holder on which the volume was used last.
+    pub fn home(&self) -> Option<&NodeName> {
+        let (node, _) = self.holders().max_by_key(|(_, last_used)| *last_used)?;
+
+        Some(node)
+    }
+
+    /// Returns the node that has lost the current data. No service can run without that.
+    pub fn loss(&self) -> Option<(&NodeName, VolumeLoss)> {
+        let losses = self
+            .instances
+            .iter()
+            .filter_map(|(node, instance)| match instance.state {
+                InstanceState::Lost(VolumeLoss::MissingPerNode) => None,
+                InstanceState::Lost(loss) => Some((instance.last_used, node, loss)),
+                _ => None,
+            });
+        let (_, node, loss) = losses.max_by_key(|(last_used, ..)| *last_used)?;
+
+        Some((node, loss))
+    }
+
+    /// Returns the nodes whose instances are in a state.
+    pub fn nodes_in(&self, state: InstanceState) -> impl Iterator<Item = &NodeName> {
+        self.instances
+            .iter()
+            .filter(move |(_, instance)| instance.state == state)
+            .map(|(node, _)| node)
+    }
+
+    /// Returns true for a volume that JACO creates and removes.
+    pub fn is_managed(&self) -> bool {
+        self.source != VolumeSource::Host
+    }
+}
+
+impl ClusterState {
+    /// Returns the volumes that JACO manages for a deployment, by their Docker names.
+    pub fn managed_volumes(
+        &self,
+        deployment: &DeploymentName,
+    ) -> impl Iterator<Item = (&str, &Volume)> + use<'_> {
+        let volumes = self.volumes.get(deployment).into_iter().flatten();
+
+        volumes
+            .filter(|(_, volume)| volume.is_managed())
+            .map(|(name, volume)| (name.as_str(), volume))
+    }
+
+    /// Returns a volume that JACO manages, given its Docker name.
+    pub fn volume(&self, deployment: &DeploymentName, name: &str) -> Option<&Volume> {
+        let volume = self.volumes.get(deployment)?.get(name)?;
+
+        volume.is_managed().then_some(volume)
+    }
+
+    /// Returns the state of such a volume on a node.
+    pub fn instance(
+        &self,
+        deployment: &DeploymentName,
+        name: &str,
+        node: &NodeName,
+    ) -> Option<InstanceState> {
+        Some(self.volume(deployment, name)?.instances.get(node)?.state)
+    }
+
+    /// Returns the nodes that hold such a volume.
+    pub fn holders(
+        &self,
+        deployment: &DeploymentName,
+        name: &str,
+    ) -> impl Iterator<Item = &NodeName> + use<'_> {
+        let volume = self.volume(deployment, name).into_iter();
+
+        volume.flat_map(Volume::holders).map(|(node, _)| node)
+    }
+
+    /// Returns true if a node holds such a volume.
+    pub fn holds(&self, deployment: &DeploymentName, name: &str, node: &NodeName) -> bool {
+        self.instance(deployment, name, node)
+            .is_some_and(InstanceState::is_held)
+    }
+
+    /// Returns [`Volume::loss`] of such a volume.
+    pub fn loss(&self, deployment: &DeploymentName, name: &str) -> Option<(&NodeName, VolumeLoss)> {
+        self.volume(deployment, name)?.loss()
+    }
+}
 
 /// An operation on an entire volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,20 +245,10 @@ impl VolumeAccess {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeId {
     pub deployment: DeploymentName,
-    /// The Docker name of the volume.
+    /// The Docker name of the volume. Commands use the key for one without a name, since each
+    /// replica has its own.
     pub volume: String,
     pub node: NodeName,
-}
-
-/// Returns the key of an anonymous volume, such as `db:/var/lib/db`. It cannot collide with a
-/// Docker volume name.
-pub fn unnamed_key(service: &ServiceName, path: &str) -> String {
-    format!("{service}:{path}")
-}
-
-/// Returns true for a key that [`unnamed_key`] has made.
-pub(crate) fn is_unnamed(key: &str) -> bool {
-    key.contains(':')
 }
 
 /// Returns the name that commands use for one of several anonymous volumes with the same key on a
@@ -64,21 +261,43 @@ pub(crate) fn sibling_key(key: &str, origin: u64) -> String {
 /// several anonymous volumes.
 pub fn split_sibling(name: &str) -> (&str, Option<u64>) {
     name.rsplit_once('#')
-        .filter(|(key, _)| is_unnamed(key))
+        .filter(|(key, _)| split_unnamed(key).is_some())
         .and_then(|(key, number)| Some((key, Some(number.parse().ok()?))))
         .unwrap_or((name, None))
 }
 
-/// Returns the keys of a service's existing anonymous volumes that are not disposable.
-pub fn unnamed<'a>(
-    volumes: &'a VolumeNodes,
-    name: &ServiceName,
-    service: &'a ServiceSpec,
-) -> impl Iterator<Item = &'a str> {
-    let prefix = format!("{name}:");
-    let keys = volumes.range(prefix.clone()..).map(|(key, _)| key.as_str());
-    let paths = keys.map_while(move |key| Some((key, key.strip_prefix(&prefix)?)));
-    paths
-        .filter(|(_, path)| service.keeps(path))
-        .map(|(key, _)| key)
+impl VolumeId {
+    /// Creates the ID of a deployment's volume on a node.
+    pub fn new(deployment: &DeploymentName, volume: &str, node: &NodeName) -> Self {
+        Self {
+            deployment: deployment.clone(),
+            volume: volume.to_owned(),
+            node: node.clone(),
+        }
+    }
+
+    /// Returns the ID with the name that the state has for the volume.
+    pub fn recorded(&self, state: &ClusterState) -> Self {
+        let (key, _) = split_sibling(&self.volume);
+        if split_unnamed(key).is_none() {
+            return self.clone();
+        }
+
+        let mut volumes = state.managed_volumes(&self.deployment);
+        let volume = match volumes.find(|(_, volume)| volume.key == key) {
+            Some((name, _)) => name.to_owned(),
+            None => {
+                state
+                    .deployments
+                    .get(&self.deployment)
+                    .and_then(|deployment| deployment.spec().volumes.get(key).cloned())
+                    .unwrap_or_else(|| VolumeSpec::of(self.deployment.as_str(), key))
+                    .engine_name
+            }
+        };
+        Self {
+            volume,
+            ..self.clone()
+        }
+    }
 }

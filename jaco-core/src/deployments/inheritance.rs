@@ -17,8 +17,10 @@ pub fn arrange(
     bundle: &mut Bundle,
     spec: &mut DeploymentSpec,
 ) -> Result<Vec<Notice>, Error> {
+    let notices = bind_layout::arrange(state, bundle, spec)?;
+
     keep_restarting(state, bundle, spec);
-    bind_layout::arrange(state, bundle, spec)
+    Ok(notices)
 }
 
 /// Keeps restarting a service after every exit if it has done so by default. A worker that exits

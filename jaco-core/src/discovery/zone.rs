@@ -377,7 +377,7 @@ impl Zone {
         }
 
         for (name, service) in &deployment.spec().services {
-            if has_distinct_replicas(state, deployment, name) {
+            if has_distinct_replicas(deployment, name) {
                 continue;
             }
 

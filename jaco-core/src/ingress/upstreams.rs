@@ -18,7 +18,6 @@ use crate::cluster::state::ClusterState;
 use crate::id::{Domain, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Protocol};
 use crate::network::mesh;
-use crate::placement::bind_home;
 
 /// A replica that the ingress can forward to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -158,24 +157,8 @@ impl<'a> DeploymentUpstreams<'a> {
                 && (matches!(frontend, Some(Frontend::Route(..)))
                     || !self.canaries.contains(&replica.id))
         };
-        let mut replicas = Vec::from_iter(self.deployment.replicas_of(backend.0).filter(reached));
-
-        // The other replicas are about to move there, and would leave their writes behind.
-        if let Some(home) = self.bind_home(backend.0)
-            && replicas.iter().any(|replica| replica.node == *home)
-        {
-            replicas.retain(|replica| replica.node == *home);
-        }
-
-        let replicas = replicas.into_iter();
+        let replicas = self.deployment.replicas_of(backend.0).filter(reached);
         upstreams.extend(replicas.filter_map(|replica| self.upstream(replica, frontend, backend)));
-    }
-
-    /// Returns the node on which a service has first written to the copy of a bind.
-    fn bind_home(&self, name: &ServiceName) -> Option<&'a NodeName> {
-        let service = self.deployment.spec().services.get(name)?;
-
-        bind_home::destination(self.state, self.deployment, (name, service))
     }
 
     /// Returns a replica as an upstream. `port` is the default if its revision specifies no other.

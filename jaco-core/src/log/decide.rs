@@ -58,8 +58,8 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::members::decide::{imports, keys, membership, node_findings};
 use crate::network::decide::networks;
 use crate::volumes::decide::{
-    adoption, backups, compose_origin, hooks, host_data, lost_volumes, records, replaced_data,
-    retries, volume_copies, volumes,
+    backups, compose_origin, hooks, host_data, losses, names, records, retries, volume_copies,
+    volumes,
 };
 
 /// Changes the state as a proposal asks. A rejected or repeated one changes nothing.
@@ -278,17 +278,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
         } => incidents::record_delivery(state, receiver, *of, told, refusal.as_deref()),
         Command::Volume { id, access } => volumes::admit(state, identity, id, *access),
         Command::VolumeCopies(step) => volume_copies::step(state, identity, step),
-        Command::VolumeHeld { id, is_held: false } if lost_volumes::is_bystander(state, id) => {
-            volumes::hold(state, id, false)
-        }
-        Command::VolumeHeld { id, is_held } => {
-            let held = volumes::hold(state, id, *is_held);
-            adoption::after_hold(state, id);
-            lost_volumes::end_per_node(state, id);
-            replaced_data::after_hold(state, id, *is_held);
-            volume_copies::after_replacement(state, id);
-            held
-        }
+        Command::VolumeHeld { id, is_held } => volumes::hold(state, id, *is_held),
         Command::Exec {
             deployment,
             replica,
@@ -365,7 +355,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             credentials_sealed,
         } => certs::account_gone(state, account, credentials_sealed),
         Command::Observe { node, observations } => observe(state, node, observations),
-        Command::AdoptVolume(id) => adoption::adopt(state, identity, id),
+        Command::AdoptVolume(id) => losses::adopt(state, identity, id),
         Command::ForgetHostData(name, path) => host_data::forget(state, identity, name, path),
         Command::SteerUpdate(name, action) => update_actions::run(state, caller, name, *action),
         Command::DoubtCanaries {
@@ -484,7 +474,8 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
         state
             .deployments
             .insert(seen.deployment.clone(), deployment);
-        volumes::record_unnamed(state, &replica);
+        names::record_unnamed(state, &replica);
+        volumes::record_mounts(state, &before, &replica);
         host_data::after_observation(state, &before, &replica);
         job_reruns::after_observation(state, &before.observed, &replica);
         if seen.is_crash {

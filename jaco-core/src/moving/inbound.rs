@@ -8,7 +8,7 @@ use super::stack::{ComposeContainer, ComposeStack, PlannedImport};
 use super::unmounted;
 use crate::access::view::audit::AuditRow;
 use crate::cluster::audit::EventType;
-use crate::cluster::volumes::{sibling_key, split_sibling, unnamed_key};
+use crate::cluster::volumes::{sibling_key, split_sibling};
 use crate::deployments::losses::Loss;
 use crate::error::Error;
 use crate::health::view::cluster::NodeList;
@@ -16,6 +16,7 @@ use crate::id::ServiceName;
 use crate::images::Digest;
 use crate::manifest::bind_facts::ComposeOrigin;
 use crate::manifest::bundle::Bundle;
+use crate::manifest::data_volumes::{is_path_key, split_unnamed, unnamed_key};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec, VolumeSpec};
 use crate::manifest::{BindKind, is_same_path};
 use crate::notice::Notice;
@@ -124,7 +125,7 @@ pub fn plan(
     };
 
     let mut obstacles = Vec::new();
-    let sources = sources(bundle, spec, stack, &mut obstacles);
+    let sources = sources(bundle, spec, stack, is_requested, &mut obstacles);
     for key in named_volumes(bundle, spec, stack) {
         let is_expected = is_requested
             || stack
@@ -165,7 +166,7 @@ pub fn plan(
         .iter()
         .any(|container| container.is_running);
 
-    // A small bind is not imported, but an earlier deployment may have left writes to it.
+    // A single file is not imported, but an earlier deployment may have left writes to it.
     for row in existing
         .volumes
         .iter()
@@ -173,6 +174,7 @@ pub fn plan(
     {
         let bound = bundle.binds.get(&row.volume);
         if bound.is_some_and(|bound| bound.kind == BindKind::Config && !bound.is_chosen)
+            && !sources.contains_key(&row.volume)
             && stack.deployed.services.is_empty()
         {
             obstacles.push(second_history(spec, &row.volume));
@@ -256,6 +258,7 @@ fn named_volumes<'a>(
         .filter(|(key, volume)| volume.is_plain() && spec.mounting(key).next().is_some())
         .map(|(key, _)| key)
         .filter(|key| !bundle.binds.contains_key(*key) && !stack.deployed.volumes.contains(*key))
+        .filter(|key| split_unnamed(key).is_none())
         .collect()
 }
 
@@ -358,7 +361,7 @@ pub fn check_import(spec: &DeploymentSpec, key: &str) -> Result<(), Error> {
 }
 
 fn has_own_name(spec: &DeploymentSpec, key: &str, volume: &VolumeSpec) -> bool {
-    volume.engine_name != VolumeSpec::of(spec.name.as_str(), key).engine_name
+    !is_path_key(key) && volume.engine_name != VolumeSpec::of(spec.name.as_str(), key).engine_name
 }
 
 /// Returns the Docker volume to copy for each key, or `None` for a folder.
@@ -366,12 +369,23 @@ fn sources(
     bundle: &Bundle,
     spec: &DeploymentSpec,
     stack: &ComposeStack,
+    is_requested: bool,
     obstacles: &mut Vec<String>,
 ) -> BTreeMap<String, Option<String>> {
     let folders = &bundle.facts.bind_owners;
     let mut sources = BTreeMap::new();
 
-    for key in spec.volumes.keys() {
+    let is_in_use = is_requested
+        || stack
+            .containers
+            .iter()
+            .any(|container| container.is_running);
+    for (key, volume) in &spec.volumes {
+        // The deploy itself brings a single file, and a folder that nothing writes to.
+        if spec.has_project_files(key) && (volume.is_file || !is_in_use) {
+            continue;
+        }
+
         // A container can fill an empty folder before it stops.
         let has_files = folders.iter().any(|(path, folder)| {
             folder.has_files
@@ -392,7 +406,7 @@ fn sources(
                 let Some(mut key) = key_at(spec, service, path) else {
                     continue;
                 };
-                if containers.len() > 1 && !spec.volumes.contains_key(&key) {
+                if containers.len() > 1 && split_unnamed(&key).is_some() {
                     key = sibling_key(&key, origin);
                     check_siblings(
                         service,

@@ -7,13 +7,12 @@ use crate::cluster::volumes::split_sibling;
 use crate::deployments::view::changes::{Change, ChangeAction};
 use crate::error::Error;
 use crate::id::ReplicaId;
-use crate::manifest::bind_facts::{FileOwners, MOVED_VOLUMES};
+use crate::manifest::bind_facts::MOVED_VOLUMES;
 use crate::manifest::bundle::Bundle;
-use crate::manifest::paths::{as_name, is_same_path, join};
+use crate::manifest::paths::{as_name, is_same_path};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement};
-use crate::node::containers::bind_seed::SINGLE_FILE;
 use crate::notice::Notice;
-use crate::status::overview::{Status, StatusReport};
+use crate::status::overview::Status;
 use crate::volumes::bind_layout::below;
 use crate::volumes::view::volume::{VolumeList, VolumeRow};
 
@@ -233,21 +232,6 @@ pub fn exports(
         }
     }
     Ok(exports)
-}
-
-/// Returns the owners that containers have set in binds without other writes, by their paths from
-/// the project's folder. `stopped` must be from after the deployment has stopped.
-pub fn owners(bundle: &Bundle, stopped: &StatusReport) -> FileOwners {
-    let mut owners = FileOwners::new();
-
-    for (bind, files) in stopped.parts.iter().flat_map(|parts| &parts.bind_owners) {
-        if is_single_file(bundle, bind) {
-            owners.extend(files.get(SINGLE_FILE).map(|owner| (join("", bind), *owner)));
-        } else {
-            owners.extend(files.iter().map(|(path, owner)| (join(bind, path), *owner)));
-        }
-    }
-    owners
 }
 
 fn is_single_file(bundle: &Bundle, bind: &str) -> bool {

@@ -155,7 +155,7 @@ fn services(
     // A replica with its own data never answers for a sibling. Its replacement gets its address.
     services.retain(|(name, service), _| {
         let deployment = state.deployments.get(name);
-        !deployment.is_some_and(|deployment| has_distinct_replicas(state, deployment, service))
+        !deployment.is_some_and(|deployment| has_distinct_replicas(deployment, service))
     });
     services
 }

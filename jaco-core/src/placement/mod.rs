@@ -7,8 +7,6 @@
 //! deterministic; a replica with volumes is placed where they are
 //! (`tests/volumes/volumes_props.rs`).
 
-pub(crate) mod bind_home;
-pub(crate) mod common_copy;
 mod filter;
 mod occupancy;
 pub(crate) mod place;

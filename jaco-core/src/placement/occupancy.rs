@@ -8,20 +8,25 @@ use imbl::ordmap::DiffItem;
 use indexmap::IndexMap;
 use sha2::{Digest, Sha256};
 
-use super::{common_copy, sidecars};
-use crate::cluster;
+use super::sidecars;
+
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-use crate::cluster::host_data::HostDataRecord;
+
 use crate::cluster::lineage::{LineageRecord, VacantIdentity};
 use crate::cluster::node::Node;
 use crate::cluster::queries::floating::homes_for_host_ports;
-use crate::cluster::queries::lost_volumes;
 use crate::cluster::queries::succession::successor;
+use crate::cluster::queries::{host_data, lost_volumes};
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::VolumeNodes;
+use crate::cluster::volumes::InstanceState;
+use crate::cluster::volumes::VolumeLoss::MissingPerNode;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::managed_volumes;
 use crate::manifest::spec::{Resources, ServiceSpec};
+use crate::manifest::storage::overlaps;
+
+/// The nodes that hold or will hold some data, each with the index of its last use there.
+pub(super) type DataHolders = BTreeMap<NodeName, u64>;
 
 /// The nodes in name order with their current load. Updated incrementally, both within a plan and
 /// between plans.
@@ -34,20 +39,18 @@ pub struct Occupancy {
     pub(super) by_ring: Arc<[usize]>,
     /// The per-node replica counts of each service in the selected deployment.
     per_service: BTreeMap<ServiceName, Vec<u32>>,
-    /// The nodes that hold, or will hold, the selected deployment's volumes.
-    pub(super) volumes: VolumeNodes,
+    /// The holders of the selected deployment's volumes, including those that this plan has chosen.
+    volumes: BTreeMap<String, DataHolders>,
     /// The same for its paths of the host and its external volumes.
-    host_data: HostDataRecord,
+    host_data: BTreeMap<String, DataHolders>,
     /// The identities of its former replicas.
     pub(super) vacant: Vec<VacantIdentity>,
     /// Its services whose host data is on a node that has left.
     homeless: BTreeSet<ServiceName>,
     /// The selected deployment's volumes whose data was lost with a removed node.
     lost: BTreeSet<String>,
-    /// Its volumes that are missing on some of their nodes.
-    missing: Vec<(String, NodeName)>,
-    /// Its services with a [`common_copy`], and the node of each that has one.
-    common_copies: BTreeMap<ServiceName, Option<usize>>,
+    /// Its volumes with the nodes on which they are missing, or have data that must not be used.
+    unusable: Vec<(String, NodeName)>,
     /// The node on which a service must run because its sidecar has data there.
     pub(super) with_sidecar: BTreeMap<ServiceName, usize>,
     /// The nodes on which a floating address can reach its ports with `mode: host`, best first.
@@ -89,13 +92,12 @@ impl Occupancy {
             index: Arc::new(index),
             by_ring: by_ring.into(),
             per_service: BTreeMap::new(),
-            volumes: VolumeNodes::new(),
-            host_data: HostDataRecord::default(),
+            volumes: BTreeMap::new(),
+            host_data: BTreeMap::new(),
             vacant: Vec::new(),
             homeless: BTreeSet::new(),
             lost: BTreeSet::new(),
-            missing: Vec::new(),
-            common_copies: BTreeMap::new(),
+            unusable: Vec::new(),
             with_sidecar: BTreeMap::new(),
             entrances: Vec::new(),
             placed: Vec::new(),
@@ -157,16 +159,11 @@ impl Occupancy {
 
     /// Selects the deployment to place, and counts its replicas per node and service.
     pub fn select_deployment(&mut self, state: &ClusterState, deployment: &Deployment) {
-        let volumes = state.volumes.get(&deployment.name);
-        self.volumes = volumes.cloned().unwrap_or_default();
-        let lost = lost_volumes::all(state, deployment);
-        self.lost = lost.map(|(volume, _)| volume.to_owned()).collect();
-        self.missing = cluster::queries::per_node_losses::all(state, &deployment.name);
+        self.select_volumes(state, deployment);
         self.select_host_data(state, deployment);
-        self.select_common_copies(state, deployment);
         self.vacant = LineageRecord::of(state, &deployment.name).vacant;
 
-        let required = sidecars::required_nodes(state, deployment, &self.volumes).into_iter();
+        let required = sidecars::required_nodes(state, deployment).into_iter();
         let required = required.filter_map(|(service, node)| Some((service, self.position(node)?)));
         self.with_sidecar = required.collect();
 
@@ -207,66 +204,85 @@ impl Occupancy {
         }
     }
 
+    fn select_volumes(&mut self, state: &ClusterState, deployment: &Deployment) {
+        let lost = lost_volumes::all(state, deployment);
+        self.lost = lost.map(|(volume, _)| volume.to_owned()).collect();
+        self.volumes.clear();
+        self.unusable.clear();
+
+        for (name, volume) in state.managed_volumes(&deployment.name) {
+            let holders = volume.holders().map(|(node, index)| (node.clone(), index));
+            self.volumes.insert(name.to_owned(), holders.collect());
+
+            for unusable in [
+                InstanceState::Lost(MissingPerNode),
+                InstanceState::Moved,
+                InstanceState::SetAside,
+            ] {
+                let nodes = volume.nodes_in(unusable);
+                self.unusable
+                    .extend(nodes.map(|node| (name.to_owned(), node.clone())));
+            }
+        }
+    }
+
     fn select_host_data(&mut self, state: &ClusterState, deployment: &Deployment) {
         let spec = deployment.spec();
         self.homeless = spec
             .services
             .iter()
-            .filter(|(_, service)| {
-                cluster::queries::host_data::obstacle(state, spec, service).is_some()
-            })
+            .filter(|(_, service)| host_data::obstacle(state, spec, service).is_some())
             .map(|(name, _)| name.clone())
             .collect();
 
+        let volumes = state.volumes.get(&deployment.name).into_iter().flatten();
+        self.host_data = volumes
+            .filter(|(_, volume)| !volume.is_managed())
+            .map(|(path, volume)| {
+                let instances = volume.instances.iter();
+                let holders = instances.map(|(node, instance)| (node.clone(), instance.last_used));
+                (path.clone(), holders.collect())
+            })
+            .collect();
+
         // A replica that has yet to start claims new data for its node.
-        self.host_data = HostDataRecord::of(state, &deployment.name);
         for replica in deployment.replicas.values() {
             if matches!(
                 replica.state(),
                 ReplicaState::Pending | ReplicaState::Pulling
             ) {
-                let mut paths = cluster::queries::host_data::of_replica(deployment, replica);
-                paths.retain(|path| self.host_data.holders(path).is_empty());
-                self.host_data.add(paths, &replica.node, 0);
+                for path in host_data::of_replica(deployment, replica) {
+                    if self.holders_of_path(&path).is_empty() {
+                        self.host_data
+                            .insert(path, [(replica.node.clone(), 0)].into());
+                    }
+                }
             }
         }
     }
 
-    fn select_common_copies(&mut self, state: &ClusterState, deployment: &Deployment) {
-        self.common_copies = deployment
-            .spec()
-            .services
+    fn holders_of_path(&self, path: &str) -> DataHolders {
+        let parts = self
+            .host_data
             .iter()
-            .filter(|service| common_copy::unwritten_path(state, deployment, *service).is_some())
-            .map(|service| {
-                let node = common_copy::node(state, deployment, service);
-                (service.0.clone(), node.and_then(|node| self.position(node)))
-            })
-            .collect();
+            .filter(|(other, _)| overlaps(path, other));
+        let mut holders = DataHolders::new();
+
+        for (node, index) in parts.flat_map(|(_, nodes)| nodes) {
+            let last = holders.entry(node.clone()).or_default();
+            *last = u64::max(*last, *index);
+        }
+        holders
     }
 
-    /// Returns true if the replicas of a service stay together for a [`common_copy`].
-    pub(super) fn has_common_copy(&self, service: &ServiceName) -> bool {
-        self.common_copies.contains_key(service)
-    }
-
-    /// Returns the node of such a service, which this plan may have chosen.
-    pub(super) fn node_of_common_copy(&self, service: &ServiceName) -> Option<usize> {
-        self.common_copies.get(service).copied().flatten()
-    }
-
-    /// Returns the nodes of each named volume and each piece of host data, with their last use.
-    pub(super) fn holders(
-        &self,
-        volumes: &[&str],
-        paths: &BTreeSet<String>,
-    ) -> Vec<BTreeMap<NodeName, u64>> {
+    /// Returns the nodes of each volume and each piece of host data, with their last use.
+    pub(super) fn holders(&self, volumes: &[&str], paths: &BTreeSet<String>) -> Vec<DataHolders> {
         let of_volumes = volumes
             .iter()
             .filter_map(|volume| self.volumes.get(*volume).cloned());
 
         of_volumes
-            .chain(paths.iter().map(|path| self.host_data.holders(path)))
+            .chain(paths.iter().map(|path| self.holders_of_path(path)))
             .collect()
     }
 
@@ -289,20 +305,15 @@ impl Occupancy {
     pub(super) fn has_lost_volume(&self, demand: &PlacementRequest<'_>) -> bool {
         let mut lost = self.lost.iter();
         self.homeless.contains(&demand.name.base())
-            || lost.any(|volume| {
-                lost_volumes::is_mounted(demand.deployment, (demand.name, demand.service), volume)
-            })
+            || lost
+                .any(|volume| lost_volumes::is_mounted(demand.deployment, demand.service, volume))
     }
 
-    /// Returns true if a new replica on a node would mount a volume that is missing there.
+    /// Returns true if a new replica on a node would mount a volume that it cannot use there.
     pub(super) fn lacks_volume(&self, demand: &PlacementRequest<'_>, i: usize) -> bool {
-        self.missing.iter().any(|(volume, node)| {
+        self.unusable.iter().any(|(volume, node)| {
             *node == self.nodes[i].node.name
-                && lost_volumes::is_mounted(
-                    demand.deployment,
-                    (demand.name, demand.service),
-                    volume,
-                )
+                && lost_volumes::is_mounted(demand.deployment, demand.service, volume)
         })
     }
 
@@ -319,9 +330,6 @@ impl Occupancy {
         add(&mut self.nodes[i].reserved, demand.service.reservations);
         self.count(demand.name, i);
         self.placed.push((demand.name.clone(), i));
-        if let Some(node) = self.common_copies.get_mut(demand.name) {
-            node.get_or_insert(i);
-        }
 
         let node = &self.nodes[i].node.name;
         for name in managed_volumes::of_service(demand.deployment.spec(), demand.service) {
@@ -329,8 +337,12 @@ impl Occupancy {
             nodes.insert(node.clone(), u64::MAX);
         }
         if !demand.service.spans_nodes() {
-            let paths = demand.deployment.spec().host_data(demand.service);
-            self.host_data.add(paths, node, u64::MAX);
+            for path in demand.deployment.spec().host_data(demand.service) {
+                self.host_data
+                    .entry(path)
+                    .or_default()
+                    .insert(node.clone(), u64::MAX);
+            }
         }
     }
 

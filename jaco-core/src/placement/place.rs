@@ -7,9 +7,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::occupancy::{Occupancy, PlacementRequest, Slot, ring_position};
-use super::{bind_home, filter, reject, together};
+use super::{filter, reject, together};
 use crate::cluster::node::NodeStatus;
-use crate::cluster::{volumes, written_binds};
+
 use crate::id::NodeName;
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
 
@@ -25,7 +25,7 @@ pub fn place(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec<No
     if occupancy.has_lost_volume(demand) {
         return Vec::new();
     }
-    if has_one_node(demand, occupancy) {
+    if has_one_node(demand) {
         return place_together(demand, occupancy);
     }
 
@@ -75,13 +75,10 @@ fn limited_to_one_per_node(
     })
 }
 
-fn has_one_node(demand: &PlacementRequest<'_>, occupancy: &Occupancy) -> bool {
+fn has_one_node(demand: &PlacementRequest<'_>) -> bool {
     let spec = demand.deployment.spec();
 
-    spec.shares_volumes(demand.service)
-        || spec.shares_host_data(demand.service)
-        || occupancy.has_common_copy(demand.name)
-        || bind_home::required(demand, occupancy).is_some()
+    spec.shares_volumes(demand.service) || spec.shares_host_data(demand.service)
 }
 
 /// Places all replicas on the node of their volumes. New volumes go to a node that suits every
@@ -111,7 +108,7 @@ fn place_together(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
             count: demand.count.min(1),
             ..*demand
         };
-        chosen = place_next_to_binds(&first, occupancy, &eligible);
+        chosen = place_near_entrance(&first, occupancy, &eligible);
         let Some(node) = chosen.first() else {
             return chosen;
         };
@@ -143,7 +140,7 @@ fn place_anywhere(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
     let looks_at_all = demand.count <= SMALL_BATCH || !demand.service.spread_over.is_empty();
     if looks_at_all && !all_or_none {
         let eligible = eligible_nodes(demand, occupancy);
-        return place_next_to_binds(demand, occupancy, &eligible);
+        return place_near_entrance(demand, occupancy, &eligible);
     }
     let mut candidates = Candidates::of(demand, occupancy);
     if all_or_none && candidates.len() < demand.count {
@@ -161,22 +158,12 @@ fn place_anywhere(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> V
     chosen
 }
 
-/// Works like [`place_by_scan`], and prefers the nodes of services with the same writable bind,
-/// and then the node of a floating address.
-fn place_next_to_binds(
+/// Works like [`place_by_scan`], and prefers the node of a floating address.
+fn place_near_entrance(
     demand: &PlacementRequest<'_>,
     occupancy: &mut Occupancy,
     eligible: &[usize],
 ) -> Vec<NodeName> {
-    let mut preferred = bind_home::preferred(demand, occupancy);
-    preferred.retain(|i| demand.count == 1 && eligible.contains(i));
-
-    if !preferred.is_empty()
-        && let [node] = &place_by_scan(demand, occupancy, &preferred)[..]
-    {
-        return vec![node.clone()];
-    }
-
     let mut chosen = Vec::from_iter(place_at_entrance(demand, occupancy, eligible));
     let count = demand.count - chosen.len();
     chosen.extend(place_by_scan(
@@ -443,7 +430,7 @@ pub(crate) fn verdicts(
     occupancy: &mut Occupancy,
 ) -> Vec<(NodeName, Option<super::Rejection>)> {
     let peer_hosts = network_peer_hosts(demand, occupancy);
-    let mut holders: Vec<usize> = if has_one_node(demand, occupancy) {
+    let mut holders: Vec<usize> = if has_one_node(demand) {
         together::holder(demand, occupancy).into_iter().collect()
     } else {
         data_holders(demand, occupancy)
@@ -489,18 +476,7 @@ fn data_holders(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Vec
     // Per node: the number of volumes, and the index of their last use.
     let mut held: BTreeMap<usize, (usize, u64)> = BTreeMap::new();
     let spec = demand.deployment.spec();
-    let unnamed = volumes::unnamed(&occupancy.volumes, demand.name, demand.service);
-    let mut volumes: Vec<&str> = spec.local_volumes(demand.service).chain(unnamed).collect();
-    if volumes.is_empty() {
-        let service = (demand.name, demand.service);
-        let binds = written_binds::of_service(Some(&occupancy.volumes), demand.deployment, service);
-        volumes.extend(
-            binds
-                .iter()
-                .filter(|bind| bind.home(demand.service).is_none())
-                .map(|bind| bind.volume),
-        );
-    }
+    let volumes: Vec<&str> = spec.local_volumes(demand.service).collect();
     for holders in occupancy.holders(&volumes, &spec.host_data(demand.service)) {
         for (node, index) in &holders {
             if let Some(i) = occupancy.position(node) {
@@ -557,6 +533,8 @@ fn further_holders(
 ) -> Vec<usize> {
     let mut counts = counts.to_vec();
     let mut holders = Vec::new();
+    let names = Vec::from_iter(demand.deployment.spec().unnamed_volumes(demand.service));
+    let unnamed = occupancy.holders(&names, &BTreeSet::new());
 
     for vacant in occupancy
         .vacant
@@ -564,8 +542,9 @@ fn further_holders(
         .rev()
         .filter(|vacant| vacant.service == *demand.name)
     {
-        let has_data = volumes::unnamed(&occupancy.volumes, demand.name, demand.service)
-            .any(|key| occupancy.volumes[key].contains_key(&vacant.node));
+        let has_data = unnamed
+            .iter()
+            .any(|holders| holders.contains_key(&vacant.node));
         let Some(i) = occupancy.position(&vacant.node).filter(|_| has_data) else {
             continue;
         };

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use super::filter::static_rejection;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::{self, VolumeNodes};
-use crate::cluster::written_binds;
+use crate::cluster::volumes::Volume;
+
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::managed_volumes;
 use crate::manifest::spec::{NetworkMode, Placement};
@@ -17,26 +17,21 @@ use crate::manifest::spec::{NetworkMode, Placement};
 /// Returns the node for each service with one replica whose sidecar has data. While that node
 /// cannot run the service, it has no entry and runs elsewhere.
 pub(super) fn required_nodes<'a>(
-    state: &ClusterState,
+    state: &'a ClusterState,
     deployment: &Deployment,
-    held: &'a VolumeNodes,
 ) -> BTreeMap<ServiceName, &'a NodeName> {
     let spec = deployment.spec();
-    let required = spec.services.iter().filter_map(|(name, sidecar)| {
+    let required = spec.services.values().filter_map(|sidecar| {
         let NetworkMode::Service(with) = &sidecar.network_mode else {
             return None;
         };
         let service = spec.services.get(with)?;
 
-        let named = managed_volumes::of_service(spec, sidecar);
-        let all = named.chain(volumes::unnamed(held, name, sidecar));
-        let uses = all.filter_map(|volume| held.get(volume)).flatten();
-        let node = match uses.max_by_key(|(_, index)| **index) {
-            Some((node, _)) => node,
-            None => written_binds::of_service(Some(held), deployment, (name, sidecar))
-                .first()?
-                .home(sidecar)?,
-        };
+        let volumes = managed_volumes::of_service(spec, sidecar)
+            .filter_map(|volume| state.volume(&spec.name, volume));
+        let (node, _) = volumes
+            .flat_map(Volume::holders)
+            .max_by_key(|(_, index)| *index)?;
 
         let is_single = service.replicas == 1 && service.placement != Placement::Global;
         let is_eligible = static_rejection(state.nodes.get(node)?, service).is_none();

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::bind_home;
 use super::occupancy::{Occupancy, PlacementRequest};
 use super::volume_group::VolumeGroup;
 use crate::manifest::managed_volumes::of_service;
@@ -14,12 +13,6 @@ use crate::manifest::spec::ServiceSpec;
 /// Earlier versions could create a volume on several nodes. The node with the most services that
 /// use it wins then, and after that the one on which it was used last.
 pub(super) fn holder(demand: &PlacementRequest<'_>, occupancy: &mut Occupancy) -> Option<usize> {
-    let of_bind = bind_home::required(demand, occupancy)
-        .or_else(|| occupancy.node_of_common_copy(demand.name));
-    if of_bind.is_some() {
-        return of_bind;
-    }
-
     let spec = demand.deployment.spec();
     let own: Vec<&str> = spec.local_volumes(demand.service).collect();
 

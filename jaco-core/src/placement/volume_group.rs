@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::static_rejection;
+use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::queries::lost_volumes::is_missing;
 use crate::cluster::queries::unprotected::{DataPlace, LocalData, local_data};
 use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::volume_copies::CopyRecord;
-use crate::cluster::{ClusterState, written_binds};
+use crate::cluster::volumes::{InstanceState, Volume, VolumeLoss};
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use crate::manifest::volume_policy::{MAX_COPIED_VOLUMES, VolumePolicy};
@@ -36,6 +37,7 @@ impl<'a> VolumeGroup<'a> {
         for service in spec.services.values() {
             let mut volumes: BTreeMap<_, _> = service
                 .volume_keys()
+                .filter(|key| !service.has_volume_per_replica(key))
                 .filter_map(|key| Some((key, spec.volumes.get(key)?)))
                 .filter(|(_, volume)| volume.is_plain())
                 .collect();
@@ -57,14 +59,20 @@ impl<'a> VolumeGroup<'a> {
         groups
     }
 
-    /// Returns the groups in which a volume has a policy.
-    pub fn protected(deployment: &'a Deployment) -> Vec<Self> {
-        if deployment.deleting || deployment.spec().policies.is_empty() {
+    /// Returns the groups in which a volume gets backups or a standby copy.
+    pub fn protected(state: &ClusterState, deployment: &'a Deployment) -> Vec<Self> {
+        if deployment.deleting {
             return Vec::new();
         }
 
-        let mut groups = Self::all(deployment.spec());
-        groups.retain(|group| group.policies().next().is_some());
+        let spec = deployment.spec();
+        let mut groups = Self::all(spec);
+        groups.retain(|group| {
+            group.volumes.keys().any(|key| {
+                state.backup_policy(spec, key).is_some()
+                    || state.standby_interval(spec, key).is_some()
+            })
+        });
         groups
     }
 
@@ -91,9 +99,7 @@ impl<'a> VolumeGroup<'a> {
     }
 
     pub(crate) fn policies(&self) -> impl Iterator<Item = &'a VolumePolicy> {
-        self.volumes
-            .keys()
-            .filter_map(|key| self.spec.policies.get(*key))
+        self.volumes.keys().filter_map(|key| self.spec.policy(key))
     }
 
     pub(crate) fn records<'s>(
@@ -131,8 +137,7 @@ impl<'a> VolumeGroup<'a> {
     /// Returns the node whose data counts: that of the oldest replica, or else the one on which the
     /// volumes were used last.
     pub fn holder<'s>(&self, state: &'s ClusterState) -> Option<&'s NodeName> {
-        let held = state.volumes.get(&self.spec.name)?;
-        let nodes = || self.names().filter_map(|name| held.get(name)).flatten();
+        let nodes = || self.recorded(state).flat_map(Volume::holders);
 
         let mut users = self.users(state);
         users.retain(|user| !user.has_ended() && nodes().any(|(node, _)| *node == user.node));
@@ -143,9 +148,20 @@ impl<'a> VolumeGroup<'a> {
         {
             Some(oldest) => Some(&oldest.node),
             None => nodes()
-                .max_by_key(|(_, index)| **index)
+                .max_by_key(|(_, index)| *index)
                 .map(|(node, _)| node),
         }
+    }
+
+    fn recorded<'s>(&self, state: &'s ClusterState) -> impl Iterator<Item = &'s Volume> {
+        self.names()
+            .filter_map(move |name| state.volume(&self.spec.name, name))
+    }
+
+    /// Returns true if a node has reported all of the volumes, so that it can copy them.
+    pub(crate) fn is_ready_on(&self, state: &ClusterState, node: &NodeName) -> bool {
+        self.names()
+            .all(|name| state.instance(&self.spec.name, name, node) == Some(InstanceState::Ready))
     }
 
     /// Returns true if a transfer includes one of the volumes.
@@ -163,7 +179,7 @@ impl<'a> VolumeGroup<'a> {
 
     /// Returns the reason why the services cannot follow their volumes to another node.
     pub(crate) fn immovable(&self, state: &ClusterState) -> Option<String> {
-        let Some(data) = self.left_behind(state).into_iter().next() else {
+        let Some(data) = self.left_behind().into_iter().next() else {
             return self.spread(state);
         };
 
@@ -171,13 +187,10 @@ impl<'a> VolumeGroup<'a> {
         let path = data.path;
         Some(match data.place {
             DataPlace::UnnamedVolume => format!(
-                "{service}:{path} is a volume without a name, which cannot change its node; name \
-                 it, or list its path as disposable"
+                "each replica of {service} has its own volume at {path}, which cannot change its \
+                 node; name it, or list its path as disposable"
             ),
-            DataPlace::WrittenBind => format!(
-                "{service} has written to {path}, which cannot change its node; {}",
-                written_binds::advice(&path)
-            ),
+
             DataPlace::HostPath => format!(
                 "{service} writes to a path of its host at {path}, which cannot change its node"
             ),
@@ -185,10 +198,8 @@ impl<'a> VolumeGroup<'a> {
     }
 
     /// Returns the data of the services that no copy includes.
-    pub(crate) fn left_behind(&self, state: &ClusterState) -> Vec<LocalData> {
-        self.services()
-            .flat_map(|service| local_data(state, self.spec, service))
-            .collect()
+    pub(crate) fn left_behind(&self) -> Vec<LocalData> {
+        self.services().flat_map(local_data).collect()
     }
 
     /// Returns the reason why no single node has the volumes.
@@ -227,11 +238,8 @@ impl<'a> VolumeGroup<'a> {
 
     /// Returns true if a node has one of the volumes, in use or not.
     pub(crate) fn is_on(&self, state: &ClusterState, node: &NodeName) -> bool {
-        let mut holders = self
-            .names()
-            .flat_map(|name| state.holders(&self.spec.name, name));
-        let mut records = self.records(state).flatten();
-        holders.any(|holder| holder == node)
-            || records.any(|record| record.former.contains_key(node))
+        self.recorded(state)
+            .filter_map(|volume| volume.instances.get(node))
+            .any(|instance| instance.state != InstanceState::Lost(VolumeLoss::NodeRemoved))
     }
 }

@@ -61,8 +61,7 @@ pub enum WorkerJob {
     SetOwners(FileOwners),
     /// Fills an empty volume from a [`tree_stream`], of which each file call returns the next part.
     Import,
-    /// Sets [`JobOutcome::stamp`]. Reads no file and no repository.
-    Stamp,
+
     /// Marks a generation next to the volume's data, or with `None` only reads the mark into
     /// [`JobOutcome::generation`]. `Switch` and `Overwrite` remove the mark.
     Mark(Option<Timestamp>),
@@ -143,9 +142,7 @@ pub struct JobOutcome {
     pub reply: WorkerReply,
     /// The result of `Recheck`.
     pub is_changed: bool,
-    /// A hash of the names and the metadata of the volume's files, which every write changes.
-    #[serde(default)]
-    pub stamp: u64,
+
     /// The generation that is marked next to the volume's data.
     #[serde(default)]
     pub generation: Option<Timestamp>,

@@ -9,7 +9,7 @@ use crate::cluster::queries::lost_volumes::has_removed_volumes;
 use crate::cluster::state::ClusterState;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
-use crate::placement::{bind_home, static_rejection};
+use crate::placement::static_rejection;
 
 /// The readiness of all nodes, computed once per plan.
 pub(super) struct Nodes<'a> {
@@ -62,13 +62,6 @@ pub(super) fn is_converged(nodes: &Nodes<'_>, deployment: &Deployment) -> bool {
     }
     spec.services.iter().all(|(name, service)| {
         counts.get(name).copied().unwrap_or(0) == wanted(nodes.state, service)
-            && bind_home::meeting_node(nodes.state, deployment, (name, service)).is_none_or(
-                |home| {
-                    deployment
-                        .replicas_of(name)
-                        .all(|replica| replica.node == *home)
-                },
-            )
     })
 }
 

@@ -11,7 +11,7 @@ use crate::cluster::state::ClusterState;
 use crate::error::ErrorCode;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{NetworkMode, Placement, ServiceSpec};
-use crate::placement::{Occupancy, PlacementRequest, Rejection, common_copy, verdicts};
+use crate::placement::{Occupancy, PlacementRequest, Rejection, verdicts};
 
 /// Returns each node with the reason, if any, why it would reject another replica of the service.
 pub fn placement(
@@ -53,7 +53,7 @@ pub fn pending(
     }
 
     if let Some(message) =
-        cluster::queries::per_node_losses::obstacle(state, deployment, (name, service))
+        cluster::queries::lost_volumes::obstacle(state, deployment, (name, service))
             .or_else(|| cluster::queries::host_data::obstacle(state, deployment.spec(), service))
     {
         return Some(Cause {
@@ -74,13 +74,7 @@ pub fn pending(
     let verdicts = placement(state, deployment, name, service);
     match &service.placement {
         Placement::Hosts(_) => unsatisfied_hosts(&verdicts, service),
-        _ => {
-            let mut cause = rejected_everywhere(&verdicts, name)?;
-            if let Some(path) = common_copy::unwritten_path(state, deployment, (name, service)) {
-                cause.message = format!("{}; {}", cause.message, common_copy::reason(name, &path));
-            }
-            Some(cause)
-        }
+        _ => rejected_everywhere(&verdicts, name),
     }
 }
 

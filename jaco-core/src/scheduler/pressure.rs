@@ -19,7 +19,7 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::usage::{Dimension, TRIGGER, share};
 use crate::id::{DeploymentName, NodeName};
 use crate::manifest::spec::{Placement, Resources, ServiceSpec};
-use crate::placement::{Occupancy, PlacementRequest, bind_home, common_copy, verdicts};
+use crate::placement::{Occupancy, PlacementRequest, verdicts};
 use crate::time::Timestamp;
 
 /// Number of consecutive reports that must show the pressure.
@@ -200,10 +200,7 @@ impl<'a> MoveContext<'a> {
             return Err(Skip::Stateful);
         }
 
-        let named = (&self.replica.service, service);
         if !is_movable(service)
-            || common_copy::unwritten_path(self.state, self.deployment, named).is_some()
-            || service.replicas == 1 && !bind_home::partners(self.deployment, named).is_empty()
             || service.has_host_ports()
             || has_network_followers(self.deployment.spec(), &self.replica.service)
         {

@@ -12,7 +12,7 @@ use crate::cluster::queries::relocate::{has_network_followers, is_movable};
 use crate::cluster::state::ClusterState;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceSpec};
-use crate::placement::{Occupancy, PlacementRequest, common_copy, place_at, static_rejection};
+use crate::placement::{Occupancy, PlacementRequest, place_at, static_rejection};
 
 /// A service whose replica counts on two nodes differ by more than one.
 pub(super) struct Imbalance<'a> {
@@ -35,7 +35,6 @@ pub(super) fn unbalanced<'a>(
             can_be_unbalanced(spec) && !has_network_followers(deployment.spec(), name)
         })
         .filter(|(name, spec)| !keeps_data(state, &deployment.name, name, spec))
-        .filter(|service| common_copy::unwritten_path(state, deployment, *service).is_none())
         .filter_map(|(name, spec)| {
             let (from, to) = fullest_and_emptiest(state, deployment, name, spec)?;
             Some(Imbalance {

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::order::{exclusive_copy, has_unnamed_volume};
 use super::waiting::{Dependencies, moving_dependency};
 use crate::cluster::command::Step;
 use crate::cluster::deployment::{Cause, Deployment, Replacement, Replica, ReplicaState};
@@ -41,8 +40,7 @@ pub(super) struct Update<'a> {
     spec: &'a ServiceSpec,
     /// True if the replicas have an anonymous volume, or may have one.
     has_unnamed_volume: bool,
-    /// True if the only replica may save its state to a bind while it stops.
-    has_exclusive_copy: bool,
+
     /// True while the rollout waits for that of another service.
     awaits_turn: bool,
     dependencies: Dependencies,
@@ -83,8 +81,7 @@ impl<'a> Update<'a> {
             name,
             rollout: deployment.rollouts.get(name),
             spec,
-            has_unnamed_volume: has_unnamed_volume(deployment, name, spec),
-            has_exclusive_copy: exclusive_copy(deployment, name, spec).is_some(),
+            has_unnamed_volume: spec.has_unnamed_volume(),
             awaits_turn: false,
             may_vacate: declared.are_met() && (before_start.is_none() || is_in_the_way()),
             dependencies: declared.after(before_start.as_ref(), record.passed_at),
@@ -230,8 +227,9 @@ impl<'a> Update<'a> {
     /// Returns true if the new replica starts before the old one stops.
     pub(super) fn starts_first(&self) -> bool {
         let order = self.config().order;
-        let reason = self.spec.stop_first_reason(order, self.has_unnamed_volume);
-        reason.is_none() && !self.has_exclusive_copy
+        self.spec
+            .stop_first_reason(order, self.has_unnamed_volume)
+            .is_none()
     }
 
     /// Returns true if a replica is stable, so that the next step can follow.

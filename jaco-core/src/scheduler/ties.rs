@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use crate::cluster::deployment::{Deployment, Replica};
-use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::lineage::LineageRecord;
+use crate::cluster::queries::host_data;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::unnamed;
-use crate::cluster::written_binds;
+
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind, ServiceSpec};
 use crate::placement::excluded;
 
@@ -29,28 +28,18 @@ pub(super) fn may_leave(
         return false;
     }
 
-    let volumes = state.volumes.get(&deployment.name).into_iter();
-    let has_volume = volumes
-        .flat_map(|volumes| unnamed(volumes, &replica.service, service))
-        .chain(spec.local_volumes(service))
-        .any(|volume| {
-            // A volume that only the next version mounts may not exist yet.
-            replica.spec_hash == service.spec_hash
-                || state.holders(&deployment.name, volume).next().is_some()
-        });
+    let has_volume = spec.local_volumes(service).any(|volume| {
+        // A volume that only the next version mounts may not exist yet.
+        replica.spec_hash == service.spec_hash
+            || state.holders(&deployment.name, volume).next().is_some()
+    });
 
-    let record = HostDataRecord::of(state, &deployment.name);
-    let has_host_data = spec
-        .host_data(service)
-        .iter()
-        .any(|path| service.spans_nodes() || record.holders(path).contains_key(&node.name));
+    let has_host_data = spec.host_data(service).iter().any(|path| {
+        service.spans_nodes()
+            || host_data::holders(state, &spec.name, path).contains_key(&node.name)
+    });
 
-    let volumes = state.volumes.get(&deployment.name);
-    let has_written_bind =
-        written_binds::of_service(volumes, deployment, (&replica.service, service))
-            .iter()
-            .any(|bind| bind.home(service) == Some(&node.name));
-    !has_volume && !has_host_data && !has_written_bind
+    !has_volume && !has_host_data
 }
 
 /// Returns true if the new version of a replica mounts volumes that only other nodes have, and no
@@ -61,16 +50,12 @@ pub(super) fn has_data_elsewhere(
     service: &ServiceSpec,
     replica: &Replica,
 ) -> bool {
-    let Some(volumes) = state
-        .volumes
-        .get(&spec.name)
-        .filter(|_| replica.spec_hash != service.spec_hash)
-    else {
+    if replica.spec_hash == service.spec_hash {
         return false;
-    };
+    }
+
     let holders: Vec<_> = spec
         .local_volumes(service)
-        .chain(unnamed(volumes, &replica.service, service))
         .flat_map(|volume| state.holders(&spec.name, volume))
         .collect();
 
@@ -78,11 +63,10 @@ pub(super) fn has_data_elsewhere(
         && !holders.contains(&&replica.node)
         && spec.has_one_home(service)
         && !service.spans_nodes()
-        && spec.host_data(service).iter().all(|path| {
-            !HostDataRecord::of(state, &spec.name)
-                .holders(path)
-                .contains_key(&replica.node)
-        })
+        && spec
+            .host_data(service)
+            .iter()
+            .all(|path| !host_data::holders(state, &spec.name, path).contains_key(&replica.node))
 }
 
 /// Returns the replica with the oldest data, if the replicas of a service each have their own.
@@ -106,20 +90,13 @@ pub(super) fn original<'a>(
         return None;
     }
 
-    let volumes = state.volumes.get(&spec.name)?;
-    let own = Vec::from_iter(unnamed(volumes, &first.service, service));
-    if own.is_empty() && replicas.iter().all(|replica| replica.node == first.node) {
+    if !service.has_unnamed_volume() && replicas.iter().all(|replica| replica.node == first.node) {
         return None;
     }
 
     let has_data = |replica: &Replica| {
         spec.local_volumes(service)
-            .chain(own.iter().copied())
-            .any(|volume| {
-                state
-                    .holders(&spec.name, volume)
-                    .any(|node| *node == replica.node)
-            })
+            .any(|volume| state.holds(&spec.name, volume, &replica.node))
     };
     replicas
         .iter()

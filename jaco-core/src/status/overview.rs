@@ -9,7 +9,7 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::node::NodeStatus;
 use crate::cluster::state::ClusterState;
-use crate::cluster::{self, written_binds};
+
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::ingress::view::{cert, route};
@@ -66,28 +66,13 @@ pub fn report(
 fn parts(state: &ClusterState, name: &DeploymentName) -> Option<DeployedParts> {
     let deployment = state.deployments.get(name)?;
     let spec = deployment.spec();
-    let written = spec
-        .services
-        .iter()
-        .flat_map(|service| written_binds::of_service(state.volumes.get(name), deployment, service))
-        .map(|bind| bind.path);
+
     let mounted = spec
         .services
         .values()
         .flat_map(|service| service.volume_keys().map(str::to_owned));
 
-    // They can be many, and only `jaco move-out` needs them.
-    let is_stopped = spec
-        .services
-        .values()
-        .all(|service| service.kind != ServiceKind::Service || service.replicas == 0);
-
     Some(DeployedParts {
-        bind_owners: if is_stopped {
-            cluster::queries::bind_owners::by_path(state, deployment)
-        } else {
-            BTreeMap::new()
-        },
         digests: spec
             .services
             .iter()
@@ -100,7 +85,7 @@ fn parts(state: &ClusterState, name: &DeploymentName) -> Option<DeployedParts> {
             .map(|(name, _)| name.clone())
             .collect(),
         services: spec.services.keys().cloned().collect(),
-        volumes: mounted.chain(written).collect(),
+        volumes: mounted.collect(),
     })
 }
 

@@ -12,7 +12,6 @@ use crate::id::{DeploymentKind, DeploymentName, NodeName, ReplicaId, ServiceName
 use crate::images::Digest;
 use crate::ingress::view::cert::CertRow;
 use crate::ingress::view::route::RouteRow;
-use crate::manifest::bind_facts::FileOwners;
 use crate::network::view::floating::FloatingRow;
 use crate::time::Timestamp;
 
@@ -57,9 +56,6 @@ pub struct DeployedParts {
     /// The jobs that run only on a schedule or on request.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub jobs: BTreeSet<ServiceName>,
-    /// While all services are stopped, the owners that containers have set in each copied bind.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub bind_owners: BTreeMap<String, FileOwners>,
 }
 
 impl StatusReport {

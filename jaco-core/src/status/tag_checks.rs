@@ -17,7 +17,7 @@ use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::files::bind;
 use crate::cluster::image_updates::{TagCommand, TagRecord, TagRecords, TagStep};
 use crate::cluster::queries::holds::AutomaticChange;
-use crate::cluster::queries::unprotected::uncopied_path;
+use crate::cluster::queries::unprotected::unsaved_path;
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;
@@ -201,10 +201,10 @@ pub(crate) fn service_obstacle(
     }
 
     spec.services_with_image(image).find_map(|(name, _)| {
-        let path = uncopied_path(state, spec, name)?;
+        let path = unsaved_path(state, spec, name)?;
         Some(format!(
-            "no snapshot can include {path} of {name}, which is neither a named volume nor \
-             `disposable`"
+            "no snapshot would include {path} of {name}; it needs a volume with backups and a \
+             store, or must be `disposable`"
         ))
     })
 }

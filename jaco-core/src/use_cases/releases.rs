@@ -8,7 +8,7 @@ use super::variables;
 use crate::access::{Caller, Role};
 use crate::cluster::deployment::{Deployment, service_not_found};
 use crate::cluster::kept_variables::RollbackTarget;
-use crate::cluster::queries::deleted::unnamed_volumes;
+
 use crate::cluster::resizing::RollbackScope;
 use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::update_action::UpdateAction;
@@ -160,18 +160,10 @@ pub async fn undelete(
             .values()
             .flat_map(|service| of_service(spec, service));
 
-        let mut lost: BTreeSet<String> = volumes
+        let lost: BTreeSet<String> = volumes
             .filter(|volume| before.holders(name, volume).next().is_none())
             .map(str::to_owned)
             .collect();
-        lost.extend(
-            before
-                .deleted
-                .get(name)
-                .into_iter()
-                .flat_map(|record| record.unnamed_volumes.clone()),
-        );
-        lost.extend(unnamed_volumes(&before, &deleted));
 
         if deleted.maintenance.is_some() {
             applied

@@ -11,8 +11,7 @@ use crate::deployments::rollouts::rollbacks::earlier_revision;
 use crate::deployments::view::changes::{AppliedRevision, changes};
 use crate::error::Error;
 use crate::id::DeploymentName;
-use crate::notice::Notice;
-use crate::placement::common_copy;
+
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
 
 /// Commits a command that creates a revision, and returns its changes.
@@ -35,18 +34,7 @@ pub(super) async fn commit_revision(
         .map_err(Error::after_change)?;
     let changes = changes(old.as_deref(), after.deployment(deployment)?.spec());
 
-    let known = placement_notices(&before, deployment);
-    let mut notices = placement_notices(&after, deployment);
-    notices.retain(|notice| !known.contains(notice));
-    AppliedRevision::new(outcome, changes, notices)
-}
-
-fn placement_notices(state: &ClusterState, name: &DeploymentName) -> Vec<Notice> {
-    let revision = state.deployments.get(name).map(|found| found.revision());
-
-    revision
-        .map(|revision| common_copy::notices(state, &revision.bundle, &revision.spec))
-        .unwrap_or_default()
+    AppliedRevision::new(outcome, changes, Vec::new())
 }
 
 /// Returns the command for a rollback from revision `from` to the release of revision `to`.

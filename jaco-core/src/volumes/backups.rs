@@ -64,8 +64,9 @@ pub fn relied_on(state: &ClusterState) -> BTreeSet<OwnedVolume> {
     let is_scheduled = |(name, volume): &OwnedVolume| {
         state.deployments.get(name).is_some_and(|deployment| {
             let spec = deployment.spec();
-            let policy = spec.policies.get(display_key(spec, volume));
-            policy.is_some_and(|policy| policy.backup.is_some())
+            state
+                .backup_policy(spec, display_key(spec, volume))
+                .is_some()
         })
     };
 
@@ -111,17 +112,13 @@ pub fn plan_refill(
 
     let requests = state.deployments.iter().filter_map(|(name, deployment)| {
         let spec = deployment.spec();
-        let volumes: BTreeSet<String> = spec
-            .policies
-            .iter()
-            .filter(|(_, policy)| policy.backup.is_some())
-            .filter_map(|(key, _)| Some(spec.volumes.get(key)?.engine_name.clone()))
+        let volumes: BTreeSet<String> = backed_up(state, spec)
             .filter(|volume| {
                 state.holders(name, volume).next().is_some()
-                    && copies
-                        .record(name, volume)
-                        .is_some_and(|record| record.lost_with.is_none())
+                    && state.loss(name, volume).is_none()
+                    && copies.record(name, volume).is_some()
             })
+            .cloned()
             .collect();
 
         (!volumes.is_empty() && name.is_ordinary()).then(|| CopyStep::Request {
@@ -134,18 +131,24 @@ pub fn plan_refill(
 
 /// Returns the volumes that an apply of `spec` would create empty, and back up.
 pub fn starting_empty(state: &ClusterState, spec: &DeploymentSpec) -> Vec<OwnedVolume> {
-    let policies = spec.policies.iter();
-    let keys = policies.filter(|(_, policy)| policy.backup.is_some());
-    let names = keys.filter_map(|(key, _)| Some(&spec.volumes.get(key)?.engine_name));
+    backed_up(state, spec)
+        .filter(|name| {
+            state.holders(&spec.name, name).next().is_none()
+                && state.loss(&spec.name, name).is_none()
+        })
+        .map(|name| (spec.name.clone(), name.clone()))
+        .collect()
+}
 
-    let copies = &state.volume_copies;
-    let new = names.filter(|name| {
-        state.holders(&spec.name, name).next().is_none()
-            && copies
-                .record(&spec.name, name)
-                .is_none_or(|record| record.lost_with.is_none())
-    });
-    new.map(|name| (spec.name.clone(), name.clone())).collect()
+/// Returns the Docker names of the volumes that get backups.
+fn backed_up<'a>(
+    state: &'a ClusterState,
+    spec: &'a DeploymentSpec,
+) -> impl Iterator<Item = &'a String> {
+    spec.volumes
+        .iter()
+        .filter(|(key, _)| state.backup_policy(spec, key).is_some())
+        .map(|(_, volume)| &volume.engine_name)
 }
 
 /// Returns the message for a volume whose repository has the backups of an earlier one.

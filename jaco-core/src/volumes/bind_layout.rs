@@ -4,24 +4,25 @@
 //! volume. If one service mounts `./data:/data` and another `./data/tv:/tv`, the first therefore
 //! also gets `./data/tv:/data/tv`. Both then see the same files, and run on the same node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::{compose_origin, continuity};
+use crate::cluster::queries::host_data;
 use crate::cluster::state::ClusterState;
-use crate::cluster::written_binds::volume_name;
+use crate::cluster::volumes::VolumeSource;
 use crate::error::Error;
 use crate::manifest::bind_facts::{BindOwners, LastingBinds};
 use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::{Bundle, parse};
-use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
+use crate::manifest::data_volumes::KnownVolumes;
+use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
 use crate::notice::Notice;
-use crate::placement::common_copy;
 use crate::shell::Suggestion;
 
 /// Maximum number of mounts that nested binds add to a deployment.
 const MAX_NESTED_MOUNTS: usize = 1_000;
 
-/// Adds the mounts of nested binds, and records the binds whose writes last. Returns a notice for
+/// Adds the mounts of nested binds, and records what the cluster has of the deployment's volumes. Returns a notice for
 /// each folder whose files stay behind, or may.
 ///
 /// # Errors
@@ -46,49 +47,161 @@ pub fn arrange(
     }
     continuity::check_overlaps(state, bundle, spec, &mounts)?;
 
+    let known = known_volumes(state, bundle, spec, &mounts);
+    if known != bundle.facts.known_volumes {
+        bundle.facts.known_volumes = known;
+        *spec = parse(bundle)?;
+    }
+
     compose_origin::keep_hosts(state, bundle, spec);
-    bundle.facts.lasting_binds = lasting(state, bundle, spec, &mounts);
+    bundle.facts.lasting_binds = lasting(bundle, spec, &mounts);
     Ok([
         notices(state, bundle, spec),
-        common_copy::notices(state, bundle, spec),
+        changed_ties(state, spec),
         ignored_edits(state, bundle, spec),
-        Vec::from_iter(unsettled_copies(state, bundle, spec, &mounts)),
     ]
     .concat())
 }
 
-/// Returns a notice for the writable copies that are new, if another node could take them over.
-fn unsettled_copies(
+/// Returns the names and scopes of the existing volumes, which new files do not change. The files
+/// of a backup bring their own, for a cluster that lacks the volumes.
+fn known_volumes(
     state: &ClusterState,
     bundle: &Bundle,
     spec: &DeploymentSpec,
     mounts: &[BindMount],
-) -> Option<Notice> {
-    let paths = |bundle: &Bundle| -> BTreeSet<String> {
-        bundle
-            .facts
-            .lasting_binds
-            .values()
-            .flat_map(BTreeMap::values)
-            .cloned()
-            .collect()
-    };
-    let known = state
+) -> KnownVolumes {
+    let name = &spec.name;
+    let earlier = state
         .deployments
-        .get(&spec.name)
-        .map(|deployment| paths(&deployment.revision().bundle))
-        .unwrap_or_default();
+        .get(name)
+        .cloned()
+        .or_else(|| state.deleted(name).ok());
+    let earlier = earlier.as_ref().map(|deployment| deployment.spec());
+    let mut known = bundle.facts.known_volumes.clone();
 
-    let mut new = Vec::from_iter(&paths(bundle) - &known);
-    new.retain(|path| {
-        mounts
-            .iter()
-            .any(|mount| mount.path == *path && !mount.read_only)
-    });
+    for mount in mounts {
+        // An import before the first deploy has the default name, and no key.
+        let imported = VolumeSpec::of(name.as_str(), &mount.path).engine_name;
+        if state
+            .volume(name, &imported)
+            .is_some_and(|volume| volume.key == imported)
+        {
+            known.names.insert(mount.path.clone(), imported);
+        }
+    }
+    for (volume, record) in state
+        .managed_volumes(name)
+        .filter(|(_, record)| record.source != VolumeSource::Named)
+    {
+        // Adding `:ro` everywhere frees a bind from its volume.
+        let is_freed = record.source == VolumeSource::Bind
+            && !spec.volumes.contains_key(&record.key)
+            && !earlier.is_some_and(|earlier| is_only_read(earlier, &record.key));
+        if is_freed {
+            known.names.remove(&record.key);
+        } else {
+            known.names.insert(record.key.clone(), volume.to_owned());
+        }
+    }
 
-    (state.nodes.len() > 1 && !new.is_empty()).then(|| Notice::UnwrittenCopy {
-        paths: new.join(" or "),
-    })
+    for (service, new) in &spec.services {
+        let holders = spec
+            .local_volumes(new)
+            .map(|volume| state.holders(name, volume).count());
+        let holders = holders
+            .chain(
+                spec.host_data(new)
+                    .iter()
+                    .map(|path| host_data::holders(state, name, path).len()),
+            )
+            .max()
+            .unwrap_or_default();
+        let is_per_node = match earlier.and_then(|earlier| earlier.services.get(service)) {
+            Some(old) => !old.shares_volumes && holders > 0,
+            None => holders > 1 && !new.has_unnamed_volume(),
+        };
+        known.per_node.extend(is_per_node.then(|| service.clone()));
+    }
+    known
+}
+
+/// Returns true if services mount a volume, and all of them with `:ro`.
+fn is_only_read(spec: &DeploymentSpec, key: &str) -> bool {
+    let mounts = spec.services.values().flat_map(ServiceSpec::volume_mounts);
+
+    spec.volumes.contains_key(key)
+        && mounts
+            .filter(|mount| mount.key == key)
+            .all(|mount| mount.read_only)
+}
+
+/// Returns a notice for each service that only its writable binds begin to tie to a node, and for
+/// each bind that stops doing so.
+fn changed_ties(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice> {
+    let running = state
+        .lasting_deployment(&spec.name)
+        .map(|deployment| deployment.spec());
+    let mut notices = Vec::new();
+
+    for (name, service) in &spec.services {
+        let old = running.and_then(|running| running.services.get(name));
+        let is_new = |path: &str| old.is_none_or(|old| old.volume_keys().all(|key| key != path));
+        let has_other_data = service.volume_keys().count() > service.bind_volumes.len()
+            || !spec.host_data(service).is_empty();
+
+        let written = service
+            .volume_mounts()
+            .filter(|mount| !mount.read_only && is_new(mount.key));
+        let paths = Vec::from_iter(written.map(|mount| mount.key));
+        if !has_other_data && !paths.is_empty() && !service.spans_nodes() && spec.name.is_ordinary()
+        {
+            notices.push(Notice::TiedByBind {
+                name: name.clone(),
+                paths: paths.join(" and "),
+            });
+        }
+    }
+
+    for (path, _) in running
+        .iter()
+        .flat_map(|running| &running.volumes)
+        .filter(|(path, _)| is_freed(running.map(AsRef::as_ref), spec, path))
+    {
+        let remove = Suggestion::new("jaco volume remove").arg(format!("{}/{path}", spec.name));
+        notices.push(Notice::BindFreed {
+            path: path.clone(),
+            remove,
+        });
+    }
+    notices
+}
+
+/// Returns true if a bind had a volume, and a service that mounted it now gets a copy there.
+pub(crate) fn is_freed(
+    running: Option<&DeploymentSpec>,
+    spec: &DeploymentSpec,
+    path: &str,
+) -> bool {
+    let users = running
+        .into_iter()
+        .flat_map(|running| running.mounting(path));
+
+    !spec.volumes.contains_key(path)
+        && users.into_iter().any(|(name, old)| {
+            let new = spec
+                .services
+                .get(name)
+                .into_iter()
+                .flat_map(|new| &new.container.mounts);
+            new.into_iter().any(|mount| {
+                matches!(mount.source, MountSource::Files(_))
+                    && old
+                        .bind_volumes
+                        .get(&mount.target)
+                        .is_some_and(|key| key == path)
+            })
+        })
 }
 
 /// Returns the path of `inner` from `outer`, if it is below it.
@@ -195,10 +308,7 @@ fn contains(outer: &BindMount, inner: &BindMount) -> bool {
 }
 
 fn is_held(state: &ClusterState, spec: &DeploymentSpec, bind: &BindMount) -> bool {
-    let has_holder = |volume: &str| state.holders(&spec.name, volume).next().is_some();
-
-    has_holder(&volume_name(&spec.name, &bind.path))
-        || bind.is_data() && has_holder(&VolumeSpec::of(spec.name.as_str(), &bind.path).engine_name)
+    continuity::has_data(state, spec, &bind.path)
 }
 
 fn written_paths(mounts: &[BindMount]) -> BTreeSet<&String> {
@@ -209,20 +319,16 @@ fn written_paths(mounts: &[BindMount]) -> BTreeSet<&String> {
         .collect()
 }
 
-/// Returns the copies that need a volume. The others stay in the node's memory.
-fn lasting(
-    state: &ClusterState,
-    bundle: &Bundle,
-    spec: &DeploymentSpec,
-    mounts: &[BindMount],
-) -> LastingBinds {
-    let written = written_paths(mounts);
+/// Returns the binds with files that need a Docker volume. The others stay in the node's memory.
+fn lasting(bundle: &Bundle, spec: &DeploymentSpec, mounts: &[BindMount]) -> LastingBinds {
     let owners = &bundle.facts.bind_owners;
     let mut lasting = LastingBinds::new();
 
-    for copy in mounts.iter().filter(|mount| !mount.is_data()) {
-        if written.contains(&copy.path)
-            || is_held(state, spec, copy)
+    for copy in mounts
+        .iter()
+        .filter(|mount| !mount.is_data() && !mount.is_packed)
+    {
+        if spec.volumes.contains_key(&copy.path)
             || owners
                 .get(&copy.path)
                 .is_some_and(|owners| needs_owners(bundle, spec, copy, owners))
@@ -283,16 +389,13 @@ pub(crate) fn empty_start(
     path: &str,
 ) -> Option<Notice> {
     let name = &spec.name;
-    let is_new = |volume: &str| state.holders(name, volume).next().is_none();
-    let volume = spec.volumes.get(path)?;
+    let is_empty = spec.volumes.contains_key(path) && !spec.has_project_files(path);
 
-    (is_new(&volume.engine_name) && is_new(&volume_name(name, path))).then(|| {
-        Notice::EmptyDataFolder {
-            path: path.to_string(),
-            import: Suggestion::new("jaco volume import")
-                .arg(format!("{name}/{path}"))
-                .arg(path),
-        }
+    (is_empty && !continuity::has_data(state, spec, path)).then(|| Notice::EmptyDataFolder {
+        path: path.to_string(),
+        import: Suggestion::new("jaco volume import")
+            .arg(format!("{name}/{path}"))
+            .arg(path),
     })
 }
 
@@ -308,7 +411,9 @@ fn ignored_edits(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -
         .bind_owners
         .iter()
         .filter(|(path, _)| {
-            spec.volumes.contains_key(*path) && deployment.spec().volumes.contains_key(*path)
+            spec.volumes.contains_key(*path)
+                && deployment.spec().volumes.contains_key(*path)
+                && !spec.has_project_files(path)
         })
         .filter_map(|(path, now)| {
             let newest = before.get(path)?.times.values().max().copied();

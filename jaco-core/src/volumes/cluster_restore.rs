@@ -9,8 +9,7 @@ use super::store::{SnapshotHistory, StoreRequest};
 use super::transfers::{plan_restore, refused};
 use super::view::volume::VolumeRow;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::generations::GenerationRecord;
-use crate::cluster::host_data::HostDataRecord;
+use crate::cluster::queries::host_data;
 use crate::cluster::queries::lost_volumes::{self, display_key, is_missing, is_mounted};
 use crate::cluster::volumes::VolumeId;
 use crate::cluster::{ClusterState, Command};
@@ -74,9 +73,7 @@ pub(crate) fn plan(
     let mut chosen = restores::choose(state, history, &request).unwrap_or_default();
     let is_own = state.own_history();
     chosen.snapshots.retain(|_, snapshot| is_own(snapshot));
-    chosen.repeat_restores(GenerationRecord::of(state, name), history, |volume, _| {
-        lost.contains(volume)
-    });
+    chosen.repeat_restores(state, name, history, |volume, _| lost.contains(volume));
     chosen
         .snapshots
         .retain(|volume, _| lost.remove(volume.as_str()));
@@ -125,7 +122,9 @@ pub(crate) fn require_no_survivor(
     let lost = lost_in_use(state, deployment);
     let commands: Vec<String> = existing
         .iter()
-        .filter(|row| row.deployment == deployment.name && lost.contains(&*row.id().volume))
+        .filter(|row| {
+            row.deployment == deployment.name && lost.contains(&*row.id().recorded(state).volume)
+        })
         .map(|row| {
             Suggestion::new("jaco volume adopt")
                 .arg(format!("{}/{}", row.deployment, row.volume))
@@ -152,7 +151,7 @@ pub(crate) fn require_no_survivor(
 fn require_dispensable(deployment: &Deployment, keys: &[&str]) -> Result<(), Error> {
     let mut needed = keys.to_vec();
     needed.retain(|key| {
-        let policy = deployment.spec().policies.get(*key);
+        let policy = deployment.spec().policy(key);
         policy.is_none_or(|policy| policy.backup.is_some() || policy.standby.is_some())
     });
     if needed.is_empty() {
@@ -174,7 +173,7 @@ fn lost_in_use<'a>(state: &'a ClusterState, deployment: &'a Deployment) -> BTree
         .filter(|volume| !is_missing(state, &deployment.name, volume))
         .filter(|volume| {
             services
-                .iter()
+                .values()
                 .any(|service| is_mounted(deployment, service, volume))
         })
         .collect()
@@ -183,12 +182,12 @@ fn lost_in_use<'a>(state: &'a ClusterState, deployment: &'a Deployment) -> BTree
 /// Returns the paths of former hosts, without those below another.
 fn lost_paths(state: &ClusterState, deployment: &Deployment) -> Vec<String> {
     let spec = deployment.spec();
-    let record = HostDataRecord::of(state, &deployment.name);
+
     let mut paths: Vec<String> = spec
         .services
         .values()
-        .flat_map(|service| record.homes(spec, service))
-        .filter(|(_, node)| !state.nodes.contains_key(node))
+        .flat_map(|service| host_data::homes(state, spec, service))
+        .filter(|(_, node)| !state.nodes.contains_key(*node))
         .map(|(path, _)| path)
         .collect();
 

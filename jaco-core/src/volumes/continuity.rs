@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
-use crate::cluster::written_binds::volume_name;
+
 use crate::error::Error;
 use crate::manifest::bind_mounts::{self, BindMount};
 use crate::manifest::bundle::Bundle;
@@ -224,15 +224,16 @@ fn may_replace(spec: &DeploymentSpec, old: &BindMount, new: &BindMount) -> bool 
         && !is_inside(&old.path, &new.path)
 }
 
-/// Returns true if a node has the volume with this key, or writes to the copy with this path.
-fn has_data(state: &ClusterState, spec: &DeploymentSpec, key: &str) -> bool {
-    let exists = |volume: &str| state.holders(&spec.name, volume).next().is_some();
+/// Returns true if a node has the volume with this key.
+pub(super) fn has_data(state: &ClusterState, spec: &DeploymentSpec, key: &str) -> bool {
+    let declared = spec
+        .volumes
+        .get(key)
+        .map(|volume| volume.engine_name.as_str());
 
-    exists(&volume_name(&spec.name, key))
-        || spec
-            .volumes
-            .get(key)
-            .is_some_and(|volume| exists(&volume.engine_name))
+    state.managed_volumes(&spec.name).any(|(name, volume)| {
+        volume.home().is_some() && (Some(name) == declared || volume.key == key)
+    })
 }
 
 fn lacks_writes(spec: &DeploymentSpec, new: &str, old: &str) -> Error {

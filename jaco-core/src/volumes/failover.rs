@@ -54,7 +54,7 @@ impl StrandedGroups {
         let mut due = Vec::new();
 
         let deployments = state.deployments.values();
-        for group in deployments.flat_map(|deployment| VolumeGroup::protected(deployment)) {
+        for group in deployments.flat_map(|deployment| VolumeGroup::protected(state, deployment)) {
             let is_stranded = state.is_lost(node) || group.has_missing_volume(state);
             if !is_stranded || group.holder(state) != Some(node) {
                 continue;

@@ -12,8 +12,9 @@
 //! | `cluster_restore` | the data that each deployment gets after the loss of all nodes |
 //! | `standby`, `failover` | where a standby copy is kept, and when it takes over |
 //! | `backups`, `snapshots`, `store` | the snapshots to keep and to restore, and their store |
+//! | `decide/instances` | every change of an instance; `cluster::volumes` has the model |
 //! | `ownership`, `presence`, `places` | the owner of a Docker volume, and its loss or return |
-//! | `bind_layout` | relative binds that are nested, or whose writes last |
+//! | `bind_layout` | relative binds that are nested, and the existing volumes of new files |
 //! | `compose_origin` | the volumes and hosts that services have from docker compose |
 //! | `decide`, `rules`, `view` | the effect of commands, their refusals, and the reports |
 //!
@@ -73,7 +74,7 @@ use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::queries::lost_volumes;
 use crate::cluster::queries::volume_users::volume_users;
-use crate::cluster::volumes::{VolumeId, split_sibling};
+use crate::cluster::volumes::{InstanceState, VolumeId, VolumeLoss, VolumeSource, split_sibling};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId};
 use crate::manifest::bounds::MAX_FILLED_VOLUMES;
@@ -159,15 +160,16 @@ pub fn has_siblings(list: &VolumeList, row: &VolumeRow) -> bool {
 /// Returns true if an operator names a node's unrecorded copy of a lost volume. Removing it does
 /// not accept the loss, since another node or a backup may have the data that counts.
 pub fn is_leftover(state: &ClusterState, wanted: &Wanted, id: &VolumeId) -> bool {
-    let record = state.volume_copies.record(&id.deployment, &id.volume);
+    let id = id.recorded(state);
+    let instance = state.instance(&id.deployment, &id.volume, &id.node);
 
     wanted.node.is_some()
-        && record.is_some_and(|record| {
-            record.lost_with.is_some() && !record.former.contains_key(&id.node)
-        })
-        && state
-            .holders(&id.deployment, &id.volume)
-            .all(|holder| *holder != id.node)
+        && state.loss(&id.deployment, &id.volume).is_some()
+        && instance.is_none_or(is_lost_with_node)
+}
+
+fn is_lost_with_node(instance: InstanceState) -> bool {
+    instance == InstanceState::Lost(VolumeLoss::NodeRemoved)
 }
 
 /// Returns an unreachable node that also holds the volume.
@@ -177,8 +179,7 @@ fn unreachable_holder<'a>(
     wanted: &Wanted,
     found: &VolumeRow,
 ) -> Option<&'a NodeName> {
-    let volumes = state.volumes.get(&found.deployment)?;
-    let mut holders = volumes.get(&found.engine_name)?.keys();
+    let mut holders = state.holders(&found.deployment, &found.id().recorded(state).volume);
     let is_other = |node: &&NodeName| **node != found.node && list.silent.contains_key(*node);
     holders.find(|node| wanted.node.is_none() && is_other(node))
 }
@@ -191,12 +192,8 @@ pub fn only_recorded(
     wanted: &Wanted,
 ) -> Option<VolumeRow> {
     let (node, key, volume) = destination(state, wanted).ok()?;
-    let volumes = state.volumes.get(&wanted.deployment)?;
-    let record = state
-        .volume_copies
-        .record(&wanted.deployment, &volume.engine_name);
-    let is_recorded = volumes.get(&volume.engine_name)?.contains_key(&node)
-        || record.is_some_and(|record| record.former.contains_key(&node));
+    let instance = state.instance(&wanted.deployment, &volume.engine_name, &node);
+    let is_recorded = !instance.is_none_or(is_lost_with_node);
 
     (is_recorded && !list.silent.contains_key(&node)).then(|| VolumeRow {
         deployment: wanted.deployment.clone(),
@@ -212,7 +209,7 @@ pub fn lost(state: &ClusterState, wanted: &Wanted) -> Option<VolumeRow> {
     let deployment = state.deployments.get(&wanted.deployment)?;
 
     lost_volumes::all(state, deployment).find_map(|(volume, node)| {
-        let key = lost_volumes::key_of(deployment, volume);
+        let key = lost_volumes::display_key(deployment.spec(), volume);
         let is_wanted = is_same_path(key, &wanted.key) && wanted.node.is_none();
         let is_removed = !lost_volumes::is_missing(state, &wanted.deployment, volume);
 
@@ -262,10 +259,7 @@ pub fn destination(
         .filter(|deployment| !deployment.deleting);
     let (key, volume) = match live {
         Some(deployment) => declared(deployment, wanted)?,
-        None => {
-            let volume = VolumeSpec::of(wanted.deployment.as_str(), &wanted.key);
-            (wanted.key.clone(), volume)
-        }
+        None => (wanted.key.clone(), undeclared(state, wanted)),
     };
 
     if let Some(node) = &wanted.node {
@@ -320,7 +314,7 @@ pub fn upcoming_destination(
     })?;
     state.node(node)?;
 
-    let volume = VolumeSpec::of(deployment.as_str(), key);
+    let volume = undeclared(state, wanted);
     if state
         .holders(deployment, &volume.engine_name)
         .any(|holder| holder != node)
@@ -339,6 +333,19 @@ pub fn upcoming_destination(
         return Err(Error::invalid("volume", message));
     }
     Ok((node.clone(), key.clone(), volume))
+}
+
+/// Returns the spec of a volume that no running revision has, under the name of its data, if any.
+fn undeclared(state: &ClusterState, wanted: &Wanted) -> VolumeSpec {
+    let mut volume = VolumeSpec::of(wanted.deployment.as_str(), &wanted.key);
+    let mut recorded = state.managed_volumes(&wanted.deployment);
+
+    if let Some((name, _)) =
+        recorded.find(|(_, other)| other.source != VolumeSource::Named && other.key == wanted.key)
+    {
+        name.clone_into(&mut volume.engine_name);
+    }
+    volume
 }
 
 fn declared(deployment: &Deployment, wanted: &Wanted) -> Result<(String, VolumeSpec), Error> {

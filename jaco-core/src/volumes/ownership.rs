@@ -27,11 +27,14 @@ pub fn is_own(volume: &VolumeSpec, labels: &BTreeMap<String, String>, granted: G
     }
 
     let is_same = |key| labels.get(key) == volume.labels.get(key);
-    let key = |labels: &BTreeMap<_, _>| labels.get(VOLUME_LABEL).cloned().unwrap_or_default();
-    is_same(CLUSTER_LABEL)
-        && is_same(DEPLOYMENT_LABEL)
-        && is_same(BIND_LABEL)
-        && is_same_path(&key(labels), &key(&volume.labels))
+    let key = |labels: &BTreeMap<_, _>| labels.get(VOLUME_LABEL).cloned();
+    let is_same_place = match (key(labels), key(&volume.labels)) {
+        (Some(existing), Some(wanted)) => is_same_path(&existing, &wanted) && is_same(BIND_LABEL),
+        // A copy of a bind has no key, and may have become its data.
+        (None, Some(wanted)) => labels.get(BIND_LABEL) == Some(&wanted),
+        (existing, None) => existing.is_none() && is_same(BIND_LABEL),
+    };
+    is_same(CLUSTER_LABEL) && is_same(DEPLOYMENT_LABEL) && is_same_place
 }
 
 /// Checks that an external volume does not belong to another deployment, unless host access was
@@ -95,7 +98,7 @@ pub fn check_options(
 /// Returns the owner of a node's unlabelled volume, by the rules of [`is_own`].
 pub fn adopted(state: &ClusterState, node: &NodeName, name: &str) -> Option<LocalVolume> {
     let declared = state.deployments.iter().find_map(|(owner, deployment)| {
-        let is_here = state.volumes.get(owner)?.get(name)?.contains_key(node);
+        let is_here = state.holds(owner, name, node);
         let mut volumes = deployment.spec().volumes.iter();
         let (key, _) = volumes.find(|(_, volume)| volume.engine_name == name)?;
         (is_here && deployment.revision().granted.host).then_some((owner.as_str(), key.as_str()))
@@ -111,12 +114,11 @@ pub fn adopted(state: &ClusterState, node: &NodeName, name: &str) -> Option<Loca
 
 /// Returns the Docker names of the managed volumes in `spec` that no node is recorded to have.
 pub fn unrecorded<'a>(state: &ClusterState, spec: &'a DeploymentSpec) -> BTreeSet<&'a str> {
-    let recorded = state.volumes.get(&spec.name);
     spec.volumes
         .values()
         .filter(|volume| !volume.external)
         .map(|volume| volume.engine_name.as_str())
-        .filter(|name| recorded.is_none_or(|volumes| !volumes.contains_key(*name)))
+        .filter(|name| state.holders(&spec.name, name).next().is_none())
         .collect()
 }
 

@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 use super::OwnedVolume;
 use super::places::{PlaceHistory, VolumePlace};
 use crate::cluster::queries::lost_volumes::{is_missing, is_needed_on, is_only_copy};
-use crate::cluster::queries::volume_grants::is_just_adopted;
+use crate::cluster::queries::volume_grants::{is_granted, is_just_adopted};
 use crate::cluster::volume_copies::{CopyFinding, TransferKind, TransferStage, VolumeSnapshot};
-use crate::cluster::volumes::{VolumeId, is_unnamed};
+use crate::cluster::volumes::{InstanceState, VolumeAccess, VolumeId, VolumeLoss, VolumeSource};
 use crate::cluster::{self, ClusterState};
 use crate::id::{ClusterId, DeploymentName, NodeName};
 use crate::manifest::labels::TRANSFER_LABEL;
@@ -142,10 +142,18 @@ impl VolumeLedger {
             return Some(CopyFinding::VolumeRejoined);
         }
 
-        let holders = state.volumes.get(deployment)?.get(volume)?;
-        if !holders.contains_key(node) {
+        let recorded = state
+            .volume(deployment, volume)
+            .filter(|volume| volume.home().is_some())?;
+        let instance = state.instance(deployment, volume, node);
+        if !state.holds(deployment, volume, node) {
             // The volume was missing when another node took over, so it was not set aside then.
-            let record = record.filter(|record| !record.former.contains_key(node))?;
+            let record = record.filter(|_| {
+                !matches!(
+                    instance,
+                    Some(InstanceState::SetAside | InstanceState::Moved)
+                )
+            })?;
             let is_newer = match &record.arrival {
                 Some(arrival) => arrival.kind != TransferKind::Move,
                 // It is from the other side of a fork.
@@ -157,7 +165,7 @@ impl VolumeLedger {
 
         let seen = self.seen(id);
         if is_missing_on(state, node, id) {
-            if cluster::queries::generations::was_outdated(state, deployment, volume)
+            if instance == Some(InstanceState::Lost(VolumeLoss::Outdated))
                 && presence != Presence::Absent
             {
                 return None;
@@ -172,11 +180,7 @@ impl VolumeLedger {
 
         // A volume without labels comes from `docker run -v`, and is empty unless an operator has
         // restored it by hand.
-        let here = VolumeId {
-            deployment: deployment.clone(),
-            volume: volume.clone(),
-            node: node.clone(),
-        };
+        let here = VolumeId::new(deployment, volume, node);
         let is_substitute = presence == Presence::Unlabelled
             && seen == Some(Presence::Labelled)
             && !is_just_adopted(state, &here);
@@ -184,7 +188,7 @@ impl VolumeLedger {
             let volumes = self.seen.entry(deployment.clone()).or_default();
             volumes.insert(volume.clone(), presence);
 
-            if holders.len() == 1 {
+            if recorded.holders().count() == 1 {
                 let newest = cluster::queries::generations::newest(state, deployment, volume);
                 self.generations.entry(volume.clone()).or_insert(newest);
             }
@@ -193,16 +197,20 @@ impl VolumeLedger {
                 .then_some(CopyFinding::VolumeOutdated);
         }
 
-        // The copy covers volumes that vanish before a node of an earlier version has a ledger.
-        // The mark covers a ledger from before the volume was created.
+        // The state covers a lost ledger, except while an operator removes the volume. Replicas
+        // with their own volumes without a name need not have the one that the state names.
+        let was_mounted = instance == Some(InstanceState::Ready)
+            && recorded.source != VolumeSource::Unnamed
+            && !is_granted(state, &here, VolumeAccess::Remove);
         let copy = record.and_then(|record| record.standby.as_ref());
         let has_existed = seen.is_some()
+            || was_mounted
             || copy.is_some_and(|copy| copy.from == *node)
             || !self.marked.contains_key(volume)
                 && cluster::queries::generations::is_marked(state, deployment, volume, node);
 
         let owner = state.deployments.get(deployment).filter(|_| has_existed)?;
-        if is_only_copy(owner, volume, holders, node) && !is_missing(state, deployment, volume) {
+        if is_only_copy(owner, volume, recorded, node) && !is_missing(state, deployment, volume) {
             return Some(CopyFinding::VolumeMissing);
         }
 
@@ -301,16 +309,11 @@ impl VolumeLedger {
         node: &NodeName,
         (deployment, volume): &OwnedVolume,
     ) -> bool {
-        state
-            .volume_copies
-            .record(deployment, volume)
-            .is_some_and(|record| {
-                record.lost_with.as_ref() == Some(node)
-                    && !is_missing(state, deployment, volume)
-                    && !cluster::queries::generations::was_outdated(state, deployment, volume)
-                    && (record.standby.is_none() && record.backup.is_none()
-                        || self.generations.contains_key(volume))
-            })
+        let record = state.volume_copies.record(deployment, volume);
+
+        state.loss(deployment, volume) == Some((node, VolumeLoss::NodeRemoved))
+            && (record.is_none_or(|record| record.standby.is_none() && record.backup.is_none())
+                || self.generations.contains_key(volume))
     }
 
     /// Returns how a volume was last seen.
@@ -348,14 +351,12 @@ impl VolumeLedger {
             .retain(|name, _| state.volumes.keys().any(|owner| is_here(owner, name)));
 
         self.generations.retain(|name, _| {
-            let records = state.volume_copies.records.values();
-            let mut lost_with = records.filter_map(|records| records.get(name)?.lost_with.as_ref());
-
-            lost_with.any(|former| former == node)
-                || state
-                    .volumes
-                    .keys()
-                    .any(|owner| state.holders(owner, name).eq([node]))
+            state.volumes.keys().any(|owner| {
+                state.holders(owner, name).eq([node])
+                    || state
+                        .loss(owner, name)
+                        .is_some_and(|(former, _)| former == node)
+            })
         });
         self.marked
             .retain(|name, _| state.volumes.keys().any(|owner| is_here(owner, name)));
@@ -402,7 +403,7 @@ pub fn had_data_at(
         .all(|holder| holder != node)
     {
         let data_at = record.arrival.as_ref()?.data_at;
-        return data_at.filter(|_| !record.former.contains_key(node));
+        return data_at.filter(|_| state.instance(deployment, volume, node).is_none());
     }
 
     let copy = record.standby.as_ref()?;
@@ -415,16 +416,33 @@ pub fn is_mount_point(empty_since: Timestamp, had_data_at: Timestamp) -> bool {
     had_data_at.since(empty_since) > TIME_PRECISION
 }
 
-/// Returns the named volumes that the state assigns to a node.
+/// Returns the volumes that the state assigns to a node.
 pub fn assigned(state: &ClusterState, node: &NodeName) -> Vec<OwnedVolume> {
-    let mut assigned = Vec::new();
-    for (deployment, volumes) in &state.volumes {
-        let here = volumes.iter().filter(|(_, nodes)| nodes.contains_key(node));
-        let names = here.map(|(name, _)| name).filter(|name| !is_unnamed(name));
+    let all = state.volumes.keys().flat_map(|deployment| {
+        let volumes = state.managed_volumes(deployment);
+        volumes.map(|(name, _)| (deployment.clone(), name.to_owned()))
+    });
 
-        assigned.extend(names.map(|name| (deployment.clone(), name.clone())));
+    all.filter(|(deployment, name)| state.holds(deployment, name, node))
+        .collect()
+}
+
+/// Returns true if the state should learn that `node` has a volume's data under the name `located`.
+/// Instances on several nodes may differ in their names, and keep them to themselves.
+pub fn is_news(
+    state: &ClusterState,
+    node: &NodeName,
+    (deployment, volume): &OwnedVolume,
+    located: &str,
+) -> bool {
+    let instance = state.instance(deployment, volume, node);
+
+    if located == volume {
+        instance == Some(InstanceState::Unverified)
+    } else {
+        instance.is_some_and(InstanceState::is_usable)
+            && state.holders(deployment, volume).eq([node])
     }
-    assigned
 }
 
 /// Returns true while a volume is recorded as missing on its node.
@@ -438,11 +456,9 @@ pub fn is_missing_on(
     node: &NodeName,
     (deployment, volume): &OwnedVolume,
 ) -> bool {
-    let record = state.volume_copies.record(deployment, volume);
-    let is_home = record.is_some_and(|record| record.lost_with.as_ref() == Some(node));
+    let instance = state.instance(deployment, volume, node);
 
-    is_home && is_missing(state, deployment, volume)
-        || cluster::queries::per_node_losses::is_missing(state, deployment, volume, node)
+    instance.is_some_and(|instance| instance.is_held() && !instance.is_usable())
 }
 
 #[cfg(test)]

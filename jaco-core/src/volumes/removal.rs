@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use super::view::volume::{VolumeList, VolumeRow};
 use super::{Wanted, ambiguous, find, lost, only_recorded};
+use crate::cluster::ClusterState;
 use crate::cluster::queries::lost_volumes;
-use crate::cluster::volumes::split_sibling;
-use crate::cluster::{self, ClusterState};
+use crate::cluster::volumes::{InstanceState, VolumeLoss};
 use crate::error::Error;
 use crate::id::NodeName;
 use crate::manifest::is_same_path;
@@ -64,14 +64,22 @@ fn missing_on(state: &ClusterState, wanted: &Wanted) -> BTreeSet<NodeName> {
         return BTreeSet::new();
     };
 
+    let per_node = state
+        .managed_volumes(&wanted.deployment)
+        .flat_map(|(name, volume)| {
+            let nodes = volume.nodes_in(InstanceState::Lost(VolumeLoss::MissingPerNode));
+            nodes.map(move |node| (name, node))
+        });
+
     lost_volumes::all(state, deployment)
-        .map(|(volume, node)| (volume.to_owned(), node.clone()))
-        .chain(cluster::queries::per_node_losses::all(
-            state,
-            &wanted.deployment,
-        ))
-        .filter(|(volume, _)| is_same_path(lost_volumes::key_of(deployment, volume), &wanted.key))
-        .map(|(_, node)| node)
+        .chain(per_node)
+        .filter(|(volume, _)| {
+            is_same_path(
+                lost_volumes::display_key(deployment.spec(), volume),
+                &wanted.key,
+            )
+        })
+        .map(|(_, node)| node.clone())
         .collect()
 }
 
@@ -83,8 +91,12 @@ fn check_other_nodes(
 ) -> Result<(), Error> {
     let name = &wanted.deployment;
     let found = state.deployments.get(name).and_then(|deployment| {
-        lost_volumes::all(state, deployment)
-            .find(|(volume, _)| is_same_path(lost_volumes::key_of(deployment, volume), &wanted.key))
+        lost_volumes::all(state, deployment).find(|(volume, _)| {
+            is_same_path(
+                lost_volumes::display_key(deployment.spec(), volume),
+                &wanted.key,
+            )
+        })
     });
     let Some((volume, home)) = found else {
         return Ok(());
@@ -96,12 +108,16 @@ fn check_other_nodes(
     }
 
     // A copy that has been set aside is never used again.
-    let record = state.volume_copies.record(name, volume);
-    let is_set_aside = |node| record.is_some_and(|record| record.former.contains_key(node));
+    let is_set_aside = |node| {
+        matches!(
+            state.instance(name, volume, node),
+            Some(InstanceState::SetAside | InstanceState::Moved)
+        )
+    };
     let listed = list
         .volumes
         .iter()
-        .filter(|row| row.deployment == *name && split_sibling(&row.id().volume).0 == volume)
+        .filter(|row| row.deployment == *name && row.id().recorded(state).volume == volume)
         .map(|row| &row.node);
     let other = listed
         .chain(state.holders(name, volume))

@@ -7,11 +7,12 @@ use super::store::SnapshotHistory;
 use super::transfers::{is_down, plan_restore, promotion, refused, restored_with};
 use super::{OwnedVolume, Wanted};
 use crate::cluster::ClusterState;
-use crate::cluster::generations::GenerationRecord;
+use crate::id::DeploymentName;
+
 use crate::cluster::queries::lost_volumes::{self, display_key, is_missing};
 use crate::cluster::queries::unprotected::DataPlace;
 use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
-use crate::cluster::volumes::unnamed_key;
+
 use crate::error::Error;
 use crate::manifest::bundle::AcceptedLosses;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
@@ -64,11 +65,16 @@ impl ChosenSnapshots {
     /// in between have the data that the operator rejected.
     pub(super) fn repeat_restores(
         &mut self,
-        record: GenerationRecord,
+        state: &ClusterState,
+        name: &DeploymentName,
         history: &SnapshotHistory,
         applies: impl Fn(&str, &VolumeSnapshot) -> bool,
     ) {
-        for (volume, (id, restored_at)) in record.restored {
+        let restored = state
+            .managed_volumes(name)
+            .filter_map(|(name, volume)| Some((name.to_owned(), volume.history.restored.clone()?)));
+
+        for (volume, (id, restored_at)) in restored {
             let mut stored = history.volumes.get(&volume).into_iter().flatten();
             let Some(snapshot) = stored.find(|snapshot| snapshot.id == id) else {
                 continue;
@@ -141,22 +147,18 @@ pub fn choose(
     // With its data at hand, an operator may be going back and forth between backups.
     if *choice == SnapshotChoice::Latest {
         let name = &wanted.deployment;
-        chosen.repeat_restores(
-            GenerationRecord::of(state, name),
-            history,
-            |volume, snapshot| {
-                let is_lost = request.has_vanished
-                    || is_missing(state, name, volume)
-                    || state.holders(name, volume).all(|node| is_down(state, node));
-                // Only a backup includes the files of its deployment.
-                let lacks_files = snapshot.is_replaced && wanted.key.is_empty();
+        chosen.repeat_restores(state, name, history, |volume, snapshot| {
+            let is_lost = request.has_vanished
+                || is_missing(state, name, volume)
+                || state.holders(name, volume).all(|node| is_down(state, node));
+            // Only a backup includes the files of its deployment.
+            let lacks_files = snapshot.is_replaced && wanted.key.is_empty();
 
-                is_lost
-                    && !lacks_files
-                    && !history.has_failed(snapshot)
-                    && volumes.iter().any(|other| other == volume)
-            },
-        );
+            is_lost
+                && !lacks_files
+                && !history.has_failed(snapshot)
+                && volumes.iter().any(|other| other == volume)
+        });
     }
 
     for volume in &volumes {
@@ -281,7 +283,7 @@ pub fn plan(
             {
                 return Err(refused(format!("{problem}, or pass --no-save")));
             }
-            notices.extend(omissions(state, spec, transfer, request));
+            notices.extend(omissions(spec, transfer, request));
 
             if transfer.is_in_place() {
                 transfer.stage = TransferStage::Loading;
@@ -364,12 +366,7 @@ pub fn check_import(state: &ClusterState, (name, volume): &OwnedVolume) -> Resul
 }
 
 /// Returns a notice for everything that the restored services use, and that is not restored.
-fn omissions(
-    state: &ClusterState,
-    spec: &DeploymentSpec,
-    transfer: &Transfer,
-    request: &RestoreRequest,
-) -> Vec<Notice> {
+fn omissions(spec: &DeploymentSpec, transfer: &Transfer, request: &RestoreRequest) -> Vec<Notice> {
     let is_restored = |volume: &VolumeSpec| transfer.snapshots.contains_key(&volume.engine_name);
     let Some(group) = restored_group(spec, transfer) else {
         return Vec::new();
@@ -387,16 +384,7 @@ fn omissions(
             key: key.to_string(),
             deployment: deployment.clone(),
         });
-        let has_loss = group.has_missing_volume(state);
-        let unnamed = group
-            .left_behind(state)
-            .into_iter()
-            .filter(|data| has_loss && data.place == DataPlace::UnnamedVolume)
-            .map(|data| {
-                let key = unnamed_key(&data.service, &data.path);
-                Notice::UnnamedVolumeMayBeEmpty { key }
-            });
-        return notices.chain(unnamed).collect();
+        return notices.collect();
     }
 
     let to = &transfer.to;
@@ -405,7 +393,7 @@ fn omissions(
         .map(|(key, _)| Notice::VolumeStartsEmpty {
             key: key.to_string(),
         });
-    let local = group.left_behind(state).into_iter().map(|data| {
+    let local = group.left_behind().into_iter().map(|data| {
         let service = data.service;
         let path = data.path;
         match data.place {
@@ -413,10 +401,7 @@ fn omissions(
                 service: service.to_string(),
                 path: path.to_string(),
             },
-            DataPlace::WrittenBind => Notice::WritesStayBehind {
-                service: service.to_string(),
-                path: path.to_string(),
-            },
+
             DataPlace::HostPath => Notice::HostPathDiffers {
                 service: service.to_string(),
                 path: path.to_string(),

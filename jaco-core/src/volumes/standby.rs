@@ -33,8 +33,24 @@ const AGE_SLACK: Duration = Duration::from_secs(300);
 
 impl VolumeGroup<'_> {
     /// Returns the interval of the standby copy. One volume's setting applies to the whole group.
-    pub fn standby_interval(&self) -> Option<Duration> {
-        self.policies().filter_map(|policy| policy.standby).min()
+    pub fn standby_interval(&self, state: &ClusterState) -> Option<Duration> {
+        let interval = |key: &&str| state.standby_interval(self.spec, key);
+        let is_set = |key: &&&str| {
+            self.spec
+                .policy(key)
+                .is_some_and(|policy| !policy.is_standby_implied)
+        };
+
+        // What the files set for one volume, even `off`, goes before what they imply for another.
+        if self.volumes.keys().any(|key| is_set(&key)) {
+            return self
+                .volumes
+                .keys()
+                .filter(is_set)
+                .filter_map(interval)
+                .min();
+        }
+        self.volumes.keys().filter_map(interval).min()
     }
 
     /// Returns the time after which the standby copy is promoted automatically.
@@ -60,7 +76,7 @@ impl VolumeGroup<'_> {
     /// promotes an outdated copy.
     pub(crate) fn has_recent_standby(&self, state: &ClusterState, lost_at: Timestamp) -> bool {
         let copies = self.standby_copies(state).unwrap_or_default();
-        let max_age = self.standby_interval().unwrap_or_default() * 3 + AGE_SLACK;
+        let max_age = self.standby_interval(state).unwrap_or_default() * 3 + AGE_SLACK;
 
         let first = copies.first();
         first.is_some_and(|copy| lost_at.since(copy.snapshot.at) <= max_age)
@@ -76,7 +92,7 @@ impl VolumeGroup<'_> {
             return Err(reason);
         }
 
-        let patience = (self.standby_interval().unwrap_or_default() * 2).max(MIN_PATIENCE);
+        let patience = (self.standby_interval(state).unwrap_or_default() * 2).max(MIN_PATIENCE);
         let stays = |node: &Node| {
             let is_away = |since: Timestamp| state.clock.since(since) > patience;
             node.drain.is_none()
@@ -123,7 +139,7 @@ impl VolumeGroup<'_> {
 pub fn owned_leases(state: &ClusterState, node: &NodeName) -> BTreeMap<OwnedVolume, Duration> {
     let mut leases = BTreeMap::new();
     for deployment in state.deployments.values() {
-        for group in VolumeGroup::protected(deployment) {
+        for group in VolumeGroup::protected(state, deployment) {
             let Some(after) = group.promote_after() else {
                 continue;
             };
@@ -209,7 +225,7 @@ impl Outages {
         let groups = state
             .deployments
             .values()
-            .flat_map(|deployment| VolumeGroup::protected(deployment));
+            .flat_map(|deployment| VolumeGroup::protected(state, deployment));
         let due = groups
             .filter(|group| !group.is_in_transfer(state))
             .filter_map(|group| {
@@ -248,7 +264,7 @@ pub fn keeps_repository(
         .deployments
         .get(deployment)
         .into_iter()
-        .flat_map(|deployment| VolumeGroup::protected(deployment));
+        .flat_map(|deployment| VolumeGroup::protected(state, deployment));
 
     copy.is_some_and(|copy| copy.node == *node)
         || transfer.is_some_and(|(_, transfer)| {
@@ -256,7 +272,7 @@ pub fn keeps_repository(
         })
         || groups.any(|group| {
             group.names().any(|name| name == volume)
-                && group.standby_interval().is_some()
+                && group.standby_interval(state).is_some()
                 && group.standby_node(state) == Ok(node)
         })
 }
@@ -289,7 +305,7 @@ pub fn is_repairable(state: &ClusterState, node: &NodeName, id: &OwnedVolume) ->
 
     let copy = record.standby.as_ref();
     copy.is_some_and(|copy| copy.node == *node && !state.is_lost(&copy.from))
-        && record.lost_with.is_none()
+        && state.loss(deployment, volume).is_none()
         && copies.transfer(deployment, volume).is_none()
 }
 

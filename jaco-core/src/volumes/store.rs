@@ -29,6 +29,13 @@ pub struct StoreSettings {
     pub min_age_seconds: u64,
 }
 
+impl StoreSettings {
+    /// The settings of a store that has none yet.
+    pub const INITIAL: Self = Self {
+        min_age_seconds: 7 * 24 * 60 * 60,
+    };
+}
+
 /// An administrator's request to set the store.
 #[derive(Clone)]
 pub struct StoreRequest {

@@ -13,11 +13,13 @@ use crate::cluster::engine::VolumeCheck;
 use crate::cluster::queries::lost_volumes::is_missing;
 use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::volume_copies::{
-    CopyEvent, CopyKind, CopyRecord, FormerCopy, Transfer, TransferStage, VolumeSnapshot,
+    CopyEvent, CopyKind, CopyRecord, Transfer, TransferStage, VolumeSnapshot,
 };
+use crate::cluster::volumes::InstanceState;
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
 use crate::manifest::volume_policy::{BackupPolicy, DEFAULT_PAUSE};
+use crate::node::containers::bind_seed::SINGLE_FILE;
 use crate::placement::volume_group::VolumeGroup;
 use crate::time::Timestamp;
 
@@ -140,16 +142,12 @@ impl CopyTask {
     }
 
     fn has_backups(&self, state: &ClusterState) -> bool {
-        let policies = state
-            .deployments
-            .get(&self.deployment)
-            .filter(|deployment| !deployment.deleting)
-            .map(|deployment| &deployment.spec().policies);
-
-        self.volumes.keys().all(|key| {
-            let policy = policies.and_then(|policies| policies.get(key));
-            policy.is_some_and(|policy| policy.backup.is_some())
-        })
+        state
+            .lasting_deployment(&self.deployment)
+            .is_some_and(|deployment| {
+                let mut keys = self.volumes.keys();
+                keys.all(|key| state.backup_policy(deployment.spec(), key).is_some())
+            })
     }
 
     /// Returns the replicas on a node that can write to the volumes.
@@ -160,20 +158,13 @@ impl CopyTask {
 
         let writes = |replica: &Replica| {
             let spec = deployment.spec_of(replica);
-            let mounts = deployment
-                .service_of(replica)
-                .map(|service| &service.container.mounts);
-            let mut written = mounts
-                .into_iter()
-                .flatten()
-                .filter(|mount| !mount.read_only);
-            written.any(|mount| match &mount.source {
-                MountSource::Volume { key, .. } => spec
-                    .volumes
-                    .get(key)
-                    .is_some_and(|volume| self.names().any(|name| name == volume.engine_name)),
-                _ => false,
-            })
+            let service = deployment.service_of(replica).into_iter();
+
+            service
+                .flat_map(ServiceSpec::volume_mounts)
+                .filter(|mount| !mount.read_only)
+                .filter_map(|mount| spec.volumes.get(mount.key))
+                .any(|volume| self.names().any(|name| name == volume.engine_name))
         };
 
         let here = deployment
@@ -217,10 +208,12 @@ pub fn due(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<CopyTas
     tasks.extend(clean_ups(state, node));
 
     for deployment in state.deployments.values() {
-        for group in VolumeGroup::protected(deployment) {
+        for group in VolumeGroup::protected(state, deployment) {
             let is_settled = !group.is_in_transfer(state) && !group.has_missing_volume(state);
             if is_settled && group.holder(state) == Some(node) {
-                tasks.extend(standby(state, &group, now));
+                if group.is_ready_on(state, node) {
+                    tasks.extend(standby(state, &group, now));
+                }
                 if !state.is_drill() {
                     tasks.extend(backup(state, deployment, &group, node, now));
                     tasks.extend(tests(state, &group, now));
@@ -289,28 +282,31 @@ fn have_stopped(state: &ClusterState, transfer: &Transfer, node: &NodeName) -> b
 /// Returns the removal of moved volumes, and of standby copies that are no longer configured.
 fn clean_ups(state: &ClusterState, node: &NodeName) -> Vec<CopyTask> {
     let mut tasks = Vec::new();
-    for (deployment, records) in &state.volume_copies.records {
-        for (volume, record) in records {
-            let is_held = state
-                .holders(deployment, volume)
-                .any(|holder| holder == node);
+    for deployment in state.volumes.keys() {
+        for (volume, _) in state.managed_volumes(deployment) {
+            let volume = &volume.to_owned();
+            let record = state.volume_copies.record(deployment, volume);
+            let is_held = state.holds(deployment, volume, node);
             let has_standby = || {
                 let mut groups = state
                     .deployments
                     .get(deployment)
                     .into_iter()
-                    .flat_map(|deployment| VolumeGroup::protected(deployment));
+                    .flat_map(|deployment| VolumeGroup::protected(state, deployment));
                 groups.any(|group| {
-                    group.standby_interval().is_some() && group.names().any(|name| name == volume)
+                    group.standby_interval(state).is_some()
+                        && group.names().any(|name| name == volume)
                 })
             };
-            let may_end_standby = record.standby.as_ref().is_some_and(|copy| {
-                // Only the volume's node can see that the copy is not the last one.
-                let decides = is_held;
-                decides && is_repairable(state, &copy.node, &(deployment.clone(), volume.clone()))
-            });
+            let may_end_standby = record
+                .and_then(|record| record.standby.as_ref())
+                .is_some_and(|copy| {
+                    // Only the volume's node can see that the copy is not the last one.
+                    is_held
+                        && is_repairable(state, &copy.node, &(deployment.clone(), volume.clone()))
+                });
 
-            let work = if record.former.get(node) == Some(&FormerCopy::Moved) && !is_held {
+            let work = if state.instance(deployment, volume, node) == Some(InstanceState::Moved) {
                 CopyWork::RemoveMoved
             } else if may_end_standby && !has_standby() {
                 let volume = volume.clone();
@@ -335,7 +331,7 @@ fn clean_ups(state: &ClusterState, node: &NodeName) -> Vec<CopyTask> {
 
 /// Returns the longest pause that one of the volumes allows.
 fn pause<'a>(spec: &DeploymentSpec, keys: impl Iterator<Item = &'a str>) -> Option<Duration> {
-    let mut policies = keys.filter_map(|key| spec.policies.get(key)).peekable();
+    let mut policies = keys.filter_map(|key| spec.policy(key)).peekable();
     match policies.peek() {
         Some(_) => policies.filter_map(|policy| policy.pause).max(),
         None => Some(DEFAULT_PAUSE),
@@ -343,38 +339,25 @@ fn pause<'a>(spec: &DeploymentSpec, keys: impl Iterator<Item = &'a str>) -> Opti
 }
 
 fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Option<CopyTask> {
-    let interval = group.standby_interval()?;
+    let interval = group.standby_interval(state)?;
     let mut records = group.records(state).flatten();
     if !records.all(|record| may_retry(record.failures.get(&CopyKind::Standby), now)) {
         return None;
     }
 
     let target = group.standby_node(state);
-    match group
+    if let Some(copy) = group
         .standby_copies(state)
         .and_then(|copies| copies.first().copied())
     {
-        Some(copy) => {
-            let at = copy.snapshot.at;
-            let interval = match copy.fenced_after {
-                None if group.promote_after().is_some() => interval.min(UNFENCED_INTERVAL),
-                _ => interval,
-            };
-            let is_fresh = at <= now && now < at + interval;
-            if is_fresh && target == Ok(&copy.node) && !is_standby_damaged(state, group) {
-                return None;
-            }
-        }
-        // A volume exists only once its first container does.
-        None => {
-            let users = group.users(state);
-            if !users.is_empty()
-                && users
-                    .iter()
-                    .all(|user| user.observed.container_id.is_none())
-            {
-                return None;
-            }
+        let at = copy.snapshot.at;
+        let interval = match copy.fenced_after {
+            None if group.promote_after().is_some() => interval.min(UNFENCED_INTERVAL),
+            _ => interval,
+        };
+        let is_fresh = at <= now && now < at + interval;
+        if is_fresh && target == Ok(&copy.node) && !is_standby_damaged(state, group) {
+            return None;
         }
     }
 
@@ -441,7 +424,7 @@ fn backed_up<'a>(
 ) -> impl Iterator<Item = (&'a str, &'a BackupPolicy, Option<&'a CopyRecord>)> {
     let keys = group.volumes.keys().zip(group.records(state));
     keys.filter_map(|(key, record)| {
-        let policy = group.spec.policies.get(*key)?.backup.as_ref()?;
+        let policy = state.backup_policy(group.spec, key)?;
         Some((*key, policy, record))
     })
 }
@@ -470,6 +453,12 @@ fn backup(
 ) -> Option<CopyTask> {
     let due: Vec<_> = backed_up(state, group)
         .filter(|(_, policy, record)| is_backup_due(deployment, policy, *record, now))
+        .filter(|(key, _, record)| {
+            // A request gets an answer even for a volume that turns out not to exist.
+            let instance = state.instance(&deployment.name, &group.volumes[key].engine_name, node);
+            instance == Some(InstanceState::Ready)
+                || record.is_some_and(|record| record.requested > record.answered)
+        })
         .collect();
     // No version may work with the data from the middle of a migration.
     if !due.is_empty() && !deployment.running_migrations(state).is_empty() {
@@ -492,7 +481,7 @@ fn backup(
         .err()
         .map(|error| error.message);
     for (key, policy, record) in due {
-        if let Some(lost) = record.and_then(|record| record.lost_with.as_ref()) {
+        if let Some((lost, _)) = state.loss(&deployment.name, &group.volumes[key].engine_name) {
             obstacle = Some(format!(
                 "its data was lost with {lost}; restore a backup, or accept the new contents with \
                  `jaco backup create`"
@@ -571,7 +560,7 @@ fn hook_replica(
     }
 
     let had_same_commands = |replica: &Replica| {
-        let own = deployment.spec_of(replica).policies.get(key);
+        let own = deployment.spec_of(replica).policy(key);
         own.and_then(|own| own.backup.as_ref()).is_some_and(|own| {
             own.before == policy.before
                 && own.after == policy.after
@@ -631,14 +620,20 @@ fn check(spec: &DeploymentSpec, key: &str, policy: &BackupPolicy) -> Option<Volu
 /// Returns the container that runs `command` as a service would, with only one of its volumes.
 pub(crate) fn check_in(service: &ServiceSpec, key: &str, command: &[String]) -> VolumeCheck {
     let container = &service.container;
-    let mounts = container
-        .mounts
-        .iter()
-        .filter_map(|mount| match &mount.source {
-            MountSource::Volume {
-                key: own, subpath, ..
-            } if own == key => Some((mount.target.clone(), subpath.clone())),
-            _ => None,
+    let mounts = service
+        .volume_mounts()
+        .filter(|mount| mount.key == key)
+        .map(|mount| {
+            let declared = container
+                .mounts
+                .iter()
+                .find(|other| other.target == mount.target);
+            let subpath = match declared.map(|declared| &declared.source) {
+                Some(MountSource::Volume { subpath, .. }) => subpath.clone(),
+                Some(MountSource::Files(tree)) => tree.is_file().then(|| SINGLE_FILE.to_owned()),
+                _ => None,
+            };
+            (mount.target.to_owned(), subpath)
         });
 
     VolumeCheck {

@@ -8,8 +8,9 @@ use crate::cluster::node::NodeCondition;
 use crate::cluster::queries::lost_volumes;
 use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::volume_copies::{
-    CopyRecord, CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
+    CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
 };
+use crate::cluster::volumes::InstanceState;
 use crate::error::{Error, ErrorCode};
 use crate::id::NodeName;
 use crate::manifest::spec::DeploymentSpec;
@@ -91,10 +92,11 @@ fn target(
 
     // A host that has joined again may still have the volume, and would refuse to overwrite it.
     let had_volume = |name: &NodeName| {
-        group
-            .records(state)
-            .flatten()
-            .any(|record| record.lost_with.as_ref() == Some(name))
+        group.names().any(|volume| {
+            state
+                .loss(&group.spec.name, volume)
+                .is_some_and(|(node, _)| node == name)
+        })
     };
     let best = suited.min_by_key(|node| {
         (
@@ -161,6 +163,14 @@ pub fn plan_move(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Erro
     if let Some(reason) = group.immovable(state) {
         return Err(refused(reason));
     }
+    if group.names().any(|name| {
+        state.instance(&wanted.deployment, name, from) == Some(InstanceState::Unverified)
+    }) {
+        return Err(refused(format!(
+            "{from} has not reported the volume since its upgrade; start its service, and \
+             try again"
+        )));
+    }
 
     let to = target(state, &group, wanted.node.as_ref())?;
     Ok(begin(Transfer {
@@ -177,12 +187,14 @@ pub(crate) fn promotion(state: &ClusterState, group: &VolumeGroup<'_>) -> Result
     let first = *copies.first().ok_or_else(none)?;
 
     let holder = group.holder(state);
-    let was_removed = |record: Option<&CopyRecord>| {
-        record.is_some_and(|record| record.lost_with.as_ref() == Some(&first.from))
+    let was_removed = |volume: &str| {
+        state
+            .loss(&group.spec.name, volume)
+            .is_some_and(|(node, _)| *node == first.from)
     };
     let is_source = match holder {
         Some(holder) => *holder == first.from,
-        None => group.records(state).all(was_removed),
+        None => group.names().all(was_removed),
     };
     if !is_source {
         return Err(none());
@@ -343,7 +355,7 @@ pub fn plan_cancel(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Er
     })
 }
 
-/// Plans an immediate backup of one volume or, if the key is empty, of all that have `backup`.
+/// Plans an immediate backup of one volume or, if the key is empty, of all that get backups.
 ///
 /// # Errors
 ///
@@ -359,8 +371,7 @@ pub fn plan_backup(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Er
     for group in VolumeGroup::all(spec) {
         for (key, volume) in &group.volumes {
             let has_backup = spec
-                .policies
-                .get(*key)
+                .policy(key)
                 .is_some_and(|policy| policy.backup.is_some());
             if !has_backup
                 || only
@@ -382,13 +393,18 @@ pub fn plan_backup(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Er
     }
 
     if volumes.is_empty() {
-        let message = "nothing to back up: add `backup: \"30 3 * * *\"` to jaco.yaml and apply it; \
-                       it covers named volumes, and binds that are `data`";
+        let message = "nothing to back up: there is no volume that JACO can copy, or jaco.yaml has \
+                       `backup: off`";
         return Err(refused(message));
     }
     state.volume_copies.require_store()?;
     if state.is_drill() {
         return Err(refused("a drill takes no backups"));
+    }
+    if state.has_read_only_store() {
+        return Err(refused(
+            "the store is read-only; set a writable one with `jaco backup store`",
+        ));
     }
 
     Ok(CopyStep::Request {

@@ -334,7 +334,9 @@ fn scheduled_service_data_blocks_node_removal() {
     cluster.deploy(spec).unwrap();
     pass(&mut cluster, 10 * MINUTE);
     finish(&mut cluster, ReplicaState::Completed);
-    let mut nodes = cluster.state.volumes[&DeploymentName::new("shop")]["jaco_shop_data"].keys();
+    let mut nodes = cluster.state.volumes[&DeploymentName::new("shop")]["jaco_shop_data"]
+        .instances
+        .keys();
     let node = nodes.next().cloned().unwrap();
     let remove = Command::NodeRemove {
         node,

@@ -1,17 +1,12 @@
-//! Relative binds that are nested, or that become data at their first write.
+//! Relative binds that are nested, or that are data because a container can write to them.
 
-use jaco_core::access::Caller;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::queries::volume_users::volume_users;
 use jaco_core::cluster::volumes::VolumeId;
-use jaco_core::ingress::table;
-use jaco_core::status::verdict::verdict;
-use jaco_testkit::builders::{Cluster, try_command};
+use jaco_testkit::builders::Cluster;
 
 use crate::support::JACO;
-use crate::support::binds::{
-    compose, deploy, deploy_with, drain, run, write, write_report, write_to,
-};
+use crate::support::binds::{apply, compose, deploy, deploy_with, drain, run};
 use crate::support::shop::{self, converge, nodes, only, running};
 
 const OUTER: &str = "a: {image: a, volumes: ['./data:/data']}";
@@ -29,62 +24,63 @@ fn targets(cluster: &Cluster) -> Vec<&str> {
 }
 
 #[test]
-fn service_is_free_to_move_until_its_first_write() {
+fn writable_bind_ties_its_service_from_the_first_start() {
     let mut cluster = Cluster::of(3);
     deploy(&mut cluster, &[WRITER]).unwrap();
-    let first = only(&cluster, "a").node;
-    drain(&mut cluster, &first, true);
     let home = only(&cluster, "a").node;
-    assert_ne!(home, first);
 
-    write(&mut cluster, &home);
-    run(&mut cluster, shop::scale("a", 0));
-    drain(&mut cluster, &home, true);
-    run(&mut cluster, shop::scale("a", 1));
-    assert!(nodes(&cluster, &["a"]).is_empty());
-
-    drain(&mut cluster, &home, false);
-    assert_eq!(only(&cluster, "a").node, home);
-}
-
-#[test]
-fn replica_that_writes_as_a_drain_stops_it_starts_again() {
-    let mut cluster = Cluster::of(3);
-    deploy(&mut cluster, &[WRITER]).unwrap();
-    let old = only(&cluster, "a");
-    cluster.must(Command::NodeDrain {
-        node: old.node.clone(),
-        drain: true,
+    shop::lose(&mut cluster, &home);
+    converge(&mut cluster, |cluster| {
+        assert_eq!(nodes(cluster, &["a"]), [home.clone()].into());
     });
-    cluster.schedule();
-
-    write(&mut cluster, &old.node);
-
-    let new = only(&cluster, "a");
-    assert!(new.is_serving() && new.id != old.id);
-    assert_eq!(new.node, old.node);
 }
 
 #[test]
-fn all_users_of_a_bind_move_to_its_first_write() {
+fn only_a_copy_lets_replicas_spread() {
+    let config = "services: [{name: a, binds: {./config: config}}]";
+    let per_node = "services: [{name: a, volumes: per-node}]";
+
+    for (settings, mount, expected) in [
+        ("", "./config:/c", 1),
+        ("", "./access.log:/c", 1),
+        ("", "./config/users:/c", 1),
+        ("", "./config:/c:ro", 3),
+        (config, "./config:/c", 3),
+        (per_node, "./config:/c", 3),
+    ] {
+        let mut cluster = Cluster::of(3);
+        let service = format!("a: {{image: a, scale: 3, volumes: ['{mount}']}}");
+        deploy_with(&mut cluster, &format!("{JACO}{settings}"), &[&service]).unwrap();
+
+        assert_eq!(
+            nodes(&cluster, &["a"]).len(),
+            expected,
+            "{settings} {mount}"
+        );
+    }
+}
+
+#[test]
+fn read_only_frees_a_service_and_keeps_its_volume() {
+    let mut cluster = Cluster::of(3);
+    deploy(&mut cluster, &[FILE_WRITERS]).unwrap();
+    let readers = FILE_WRITERS.replace(":/users", ":/users:ro");
+
+    let notices = deploy(&mut cluster, &[&readers]).unwrap();
+    assert!(notices[0].contains("stays in its volume"), "{notices:?}");
+    assert_eq!(nodes(&cluster, &["a"]).len(), 3);
+    assert_eq!(cluster.state.managed_volumes(&"shop".into()).count(), 1);
+
+    assert!(deploy(&mut cluster, &[&readers]).unwrap().is_empty());
+    assert!(cluster.state.deployments["shop"].spec().volumes.is_empty());
+}
+
+#[test]
+fn reader_of_a_writable_bind_runs_next_to_its_writer() {
     let mut cluster = Cluster::of(3);
     deploy(&mut cluster, &[WRITER, READER]).unwrap();
-    let other = only(&cluster, "a").node;
-    assert_eq!(only(&cluster, "b").node, other);
 
-    // A former container has written while it stopped.
-    let home = cluster
-        .state
-        .nodes
-        .keys()
-        .find(|node| **node != other)
-        .unwrap()
-        .clone();
-
-    for node in [&home, &other, &home] {
-        write(&mut cluster, node);
-        assert_eq!(nodes(&cluster, &["a", "b"]), [home.clone()].into());
-    }
+    assert_eq!(nodes(&cluster, &["a", "b"]).len(), 1);
 }
 
 #[test]
@@ -111,60 +107,14 @@ fn nested_bind_never_hides_existing_data() {
 }
 
 #[test]
-fn further_replicas_join_a_written_bind() {
+fn further_replicas_join_a_writable_bind() {
     let mut cluster = Cluster::of(3);
     deploy(&mut cluster, &[WRITER]).unwrap();
     let home = only(&cluster, "a").node;
-    write(&mut cluster, &home);
 
-    let admin = Caller::local("n1".into(), 0, "root".to_owned());
-    let error = try_command(&cluster.state, &admin.author, &shop::scale("a", 3)).unwrap_err();
-    assert!(error.message.contains("volumes: shared"), "{error}");
-
-    deploy(
-        &mut cluster,
-        &[&WRITER.replace("image: a", "image: a, scale: 3")],
-    )
-    .unwrap();
+    run(&mut cluster, shop::scale("a", 3));
     assert_eq!(shop::replicas(&cluster, "a").len(), 3);
     assert_eq!(nodes(&cluster, &["a"]), [home].into());
-}
-
-#[test]
-fn replicas_meet_at_the_first_of_several_writes() {
-    let mut cluster = Cluster::of(3);
-    deploy(&mut cluster, &[FILE_WRITERS]).unwrap();
-
-    let writers = nodes(&cluster, &["a"]);
-    for node in &writers {
-        cluster.must(write_report(node, "./config/users"));
-    }
-    converge(&mut cluster, |_| {});
-
-    assert_eq!(nodes(&cluster, &["a"]), ["n1".into()].into());
-    let conditions = verdict(&cluster.state, &cluster.state.deployments["shop"]).conditions;
-    assert_eq!(
-        conditions[0].message,
-        "shop/./config/users is in use on n1, and has other writes on n2 and n3"
-    );
-}
-
-#[test]
-fn requests_go_only_to_the_node_of_the_first_write() {
-    let mut cluster = Cluster::of(3);
-    let jaco = format!("{JACO}routes: [{{domain: a.test, service: a, port: 80}}]");
-    deploy_with(&mut cluster, &jaco, &[FILE_WRITERS]).unwrap();
-    let upstreams = |cluster: &Cluster| {
-        let table = table(&cluster.state, &"n1".into());
-        table.find("a.test", "/").unwrap().upstreams.len()
-    };
-    assert_eq!(upstreams(&cluster), 3);
-
-    cluster.must(write_report(&"n2".into(), "./config/users"));
-    assert_eq!(upstreams(&cluster), 1);
-
-    converge(&mut cluster, |_| {});
-    assert_eq!(upstreams(&cluster), 3);
 }
 
 #[test]
@@ -192,15 +142,16 @@ fn bind_keeps_its_data_volume_after_a_rollback() {
 }
 
 #[test]
-fn new_writable_copy_gets_one_notice_on_several_nodes() {
+fn service_that_only_a_bind_ties_gets_one_notice() {
     let mut cluster = Cluster::of(3);
     assert!(deploy(&mut cluster, &[READER]).unwrap().is_empty());
 
     let notices = deploy(&mut cluster, &[WRITER, READER]).unwrap();
-    assert!(notices[0].starts_with("the first write to ./config ties"));
-
+    assert!(notices[0].starts_with("a can write to ./config,") && notices[0].contains("`:ro`"));
     assert!(deploy(&mut cluster, &[WRITER]).unwrap().is_empty());
-    assert!(deploy(&mut Cluster::of(1), &[WRITER]).unwrap().is_empty());
+
+    let database = "a: {image: a, volumes: ['./config:/config', './db:/db']}";
+    assert!(deploy(&mut Cluster::of(3), &[database]).unwrap().is_empty());
 }
 
 #[test]
@@ -212,10 +163,7 @@ fn part_of_a_bind_never_takes_the_place_of_its_data() {
     let file = "a: {image: a, volumes: ['./config/users:/config/users']}";
     let mut cluster = Cluster::of(3);
     deploy(&mut cluster, &[WRITER]).unwrap();
-    deploy(&mut cluster.clone(), &[file]).unwrap();
 
-    let home = only(&cluster, "a").node;
-    write(&mut cluster, &home);
     let error = deploy(&mut cluster, &[file]).unwrap_err();
     assert!(error.message.contains("the writes to ./config,"), "{error}");
 }
@@ -242,11 +190,8 @@ fn overlapping_bind_has_the_writes_or_is_refused() {
 
     for old in paths {
         let writer = service("a", old, "rw");
-        let mut unwritten = Cluster::of(3);
-        deploy(&mut unwritten, &[&writer]).unwrap();
-
-        let mut written = unwritten.clone();
-        write_to(&mut written, &only(&unwritten, "a").node, old);
+        let mut written = Cluster::of(3);
+        deploy(&mut written, &[&writer]).unwrap();
 
         for new in paths {
             let successor = service("a", new, "rw");
@@ -260,7 +205,6 @@ fn overlapping_bind_has_the_writes_or_is_refused() {
                     new == old || is_nested,
                 ),
             ] {
-                deploy(&mut unwritten.clone(), &services).unwrap();
                 let outcome = deploy(&mut written.clone(), &services);
                 assert_eq!(outcome.is_ok(), has_writes, "{old} to {services:?}");
             }
@@ -269,7 +213,7 @@ fn overlapping_bind_has_the_writes_or_is_refused() {
 }
 
 #[test]
-fn copy_has_two_writers_only_if_the_files_allow_it() {
+fn bind_has_two_writers_only_if_the_files_allow_it() {
     let start_first = "deploy: {update_config: {order: start-first}},";
 
     for path in ["./config", "./config/users"] {
@@ -280,22 +224,19 @@ fn copy_has_two_writers_only_if_the_files_allow_it() {
             let mut started = Cluster::of(3);
             deploy(&mut started, &[&service]).unwrap();
             let old = only(&started, "a");
-            let drain = Command::NodeDrain {
-                node: old.node.clone(),
-                drain: true,
-            };
+            let mut cluster = started;
+            cluster.must(
+                apply(&cluster, JACO, &[&service.replace("image: a", "image: b")])
+                    .unwrap()
+                    .0,
+            );
 
-            for command in [shop::restart("a"), drain] {
-                let mut cluster = started.clone();
-                cluster.must(command);
-
-                let mut most = 0;
-                converge(&mut cluster, |cluster| {
-                    most = most.max(shop::replicas(cluster, "a").len());
-                });
-                assert_eq!(most, expected, "{service}");
-                assert_ne!(only(&cluster, "a").id, old.id);
-            }
+            let mut most = 0;
+            converge(&mut cluster, |cluster| {
+                most = most.max(shop::replicas(cluster, "a").len());
+            });
+            assert_eq!(most, expected, "{service}");
+            assert_ne!(only(&cluster, "a").id, old.id);
         }
     }
 }

@@ -7,6 +7,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::command::Step;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, CopyKind};
 use jaco_core::cluster::volumes::VolumeId;
+use jaco_core::cluster::volumes::VolumeLoss;
 use jaco_core::id::NodeName;
 use jaco_core::members::recover;
 use jaco_core::node::containers::{data, desired};
@@ -501,8 +502,8 @@ fn recovery_promotes_no_copy_on_a_lost_member() {
     remove_node(&mut cluster, &node);
     remove_node(&mut cluster, &standby);
     assert_eq!(
-        cluster.state.volume_copies.records["shop"][VOLUME].lost_with,
-        Some(node)
+        cluster.state.loss(&"shop".into(), VOLUME),
+        Some((&node, VolumeLoss::NodeRemoved))
     );
 }
 

@@ -1,8 +1,8 @@
 //! Integration tests of the module `jaco_core::volumes`.
 
-mod bind_owners;
+mod bind_files;
 mod binds;
-mod common_copies;
+mod defaults;
 mod generations;
 mod homes;
 mod identities;
@@ -19,4 +19,5 @@ mod shared_volumes;
 mod sharing_refusals;
 mod transfers_props;
 mod undo;
+mod unnamed;
 mod volumes_props;

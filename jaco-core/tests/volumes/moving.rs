@@ -12,6 +12,7 @@ use jaco_core::deployments::view::changes::changes;
 use jaco_core::error::Error;
 use jaco_core::health::view::cluster;
 use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::manifest::{Bundle, Source, compose_project};
 use jaco_core::moving::inbound::{self, MoveIn};
 use jaco_core::moving::leftovers::second_writers;
@@ -291,7 +292,8 @@ fn each_replica_gets_its_own_unnamed_volume() {
     for import in &plan.imports {
         record.recover(
             &cluster.state,
-            &unnamed_volumes::imported(&id(&import.key)).unwrap(),
+            &unnamed_volumes::imported(&id(&import.key), &VolumeSpec::of("shop", &import.key))
+                .unwrap(),
         );
         cluster.must(Command::VolumeHeld {
             id: id(split_sibling(&import.key).0),

@@ -5,9 +5,9 @@ use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::id::NodeName;
 use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::{Wanted, removal};
-use jaco_testkit::builders::{Cluster, capacity};
+use jaco_testkit::builders::Cluster;
 
-use crate::support::binds::{deploy, run, write};
+use crate::support::binds::{deploy, run};
 use crate::support::copies::{VOLUME, find, notices, wanted};
 use crate::support::shop::{self, nodes, only, replicas, running};
 
@@ -85,14 +85,13 @@ fn removal_means_the_replica_whose_volume_is_missing() {
 }
 
 #[test]
-fn written_bind_returns_with_its_node() {
+fn lost_bind_is_named_by_its_path() {
     let mut cluster = Cluster::of(3);
     deploy(&mut cluster, &["a: {image: a, volumes: ['./config:/c']}"]).unwrap();
     let home = only(&cluster, "a").node;
-    write(&mut cluster, &home);
 
     let removal = Command::NodeRemove {
-        node: home.clone(),
+        node: home,
         force: true,
         is_compromised: false,
     };
@@ -102,9 +101,4 @@ fn written_bind_returns_with_its_node() {
         advice.contains("`jaco volume adopt shop/./config`"),
         "{advice}"
     );
-
-    cluster.join(home.as_str());
-    cluster.report(home.as_str(), capacity());
-    write(&mut cluster, &home);
-    assert_eq!(only(&cluster, "a").node, home);
 }

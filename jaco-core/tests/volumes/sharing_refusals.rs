@@ -1,12 +1,9 @@
 //! A change is refused if replicas would not see the data that their files promise.
 
-use jaco_core::cluster::Command;
-use jaco_core::cluster::command::ApplyOrigin;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::binds::{compose, deploy, run, write};
-use crate::support::shop::{self, refusal, replicas, running};
-use crate::support::{JACO, Project};
+use crate::support::binds::{compose, run};
+use crate::support::shop::{self, refusal, running};
 
 const DATABASE: &str = "db: {image: db, volumes: ['db:/data']}";
 const INIT: &str = "job: {image: job, volumes: ['db:/data']}";
@@ -51,32 +48,4 @@ fn job_must_prepare_each_volume_of_a_global_service() {
     assert_eq!(refusal(&Cluster::of(1), &command("")), "");
     let global = command(", {name: job, placement: global}");
     assert_eq!(refusal(&Cluster::of(3), &global), "");
-}
-
-#[test]
-fn shared_copy_becomes_data_only_as_a_shared_volume() {
-    let writers = "a: {image: a, scale: 2, volumes: ['./config:/config']}";
-    let mut cluster = Cluster::of(3);
-    deploy(&mut cluster, &[writers]).unwrap();
-    let home = replicas(&cluster, "a").remove(0).node;
-    write(&mut cluster, &home);
-
-    let command = |volumes: &str| {
-        let jaco = format!("{JACO}services: [{{name: a, binds: {{./config: data}}{volumes}}}]");
-        let project = Project::default().file("config/users", "admin");
-        let resolved = project.resolve(&jaco, &compose(&[writers]));
-
-        Command::Apply {
-            bundle: resolved.bundle.unwrap().into(),
-            spec: resolved.spec.unwrap().into(),
-            origin: ApplyOrigin::Files,
-        }
-    };
-
-    let message = refusal(&cluster, &command(""));
-    assert!(message.contains("set `volumes: shared`"), "{message}");
-    assert!(message.contains("`jaco stop shop/a`"), "{message}");
-
-    run(&mut cluster, shop::scale("a", 0));
-    assert_eq!(refusal(&cluster, &command(", volumes: shared")), "");
 }

@@ -16,7 +16,7 @@ use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls
 use jaco_core::secret::Secret;
 use jaco_core::use_cases::{recovery, releases, variables};
 use jaco_core::volumes::restores::{self, RestoreRequest};
-use jaco_core::volumes::store::{StoreContents, StoreRequest};
+use jaco_core::volumes::store::{StoreContents, StoreRequest, StoreSettings};
 use jaco_core::volumes::{Wanted, backups, transfers};
 
 use super::LocalControlPlane;
@@ -321,7 +321,7 @@ async fn write_settings(store: &StoreService, request: &StoreRequest) -> Result<
     let files = store.media.repositories(&request.destination)?;
     let files = StoreFiles(&*files);
 
-    let mut settings = files.settings().await?.unwrap_or_default();
+    let mut settings = files.settings().await?.unwrap_or(StoreSettings::INITIAL);
     if let Some(min_age) = request.min_age {
         settings.min_age_seconds = min_age.as_secs();
     }

@@ -36,7 +36,6 @@
 
 mod audit;
 mod backups;
-mod bind_watch;
 mod blobs;
 mod cert_demand;
 mod cert_records;
@@ -334,7 +333,6 @@ fn start_container_loops(
     };
     supervisor.spawn_loop(member, runtime);
     supervisor.spawn_loop(member, alone);
-    supervisor.spawn_loop(member, bind_watch::BindWatchLoop::new(&node.volumes));
 
     let log = logs::LogLoop {
         archiver: Arc::clone(&node.archiver),

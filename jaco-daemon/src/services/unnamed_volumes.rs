@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jaco_core::cluster::ClusterState;
-use jaco_core::cluster::volumes::VolumeId;
-use jaco_core::id::{ClusterId, NodeName, ReplicaId};
+
+use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::node::containers::DesiredReplica;
 use jaco_core::node::containers::unnamed_volumes::{UnnamedVolume, UnnamedVolumes, paths};
 use jaco_core::ports::container_runtime::ContainerRequest;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::ports::{ContainerRuntime, RuntimeError};
-use jaco_core::volumes::OwnedVolume;
 
 use super::durable_file::DurableFile;
 use crate::config::Config;
@@ -24,7 +23,6 @@ const FILE: &str = "unnamed-volumes.json";
 
 /// Assigns, mounts and removes the unnamed volumes of this node.
 pub(crate) struct NodeUnnamedVolumes {
-    node: NodeName,
     runtime: Arc<dyn ContainerRuntime>,
     store: Arc<dyn VolumeStore>,
     record: DurableFile<UnnamedVolumes>,
@@ -40,7 +38,6 @@ impl NodeUnnamedVolumes {
         store: Arc<dyn VolumeStore>,
     ) -> Self {
         Self {
-            node: NodeName::new(&config.hostname),
             runtime,
             store,
             record: DurableFile::open_or_default(files, config.data_dir.join(FILE)),
@@ -107,7 +104,10 @@ impl NodeUnnamedVolumes {
             RuntimeError::Refused(format!("cannot record volumes in {FILE}: {error}"))
         })?;
 
-        for (volume, refusal) in self.record.read(|record| record.required(&wanted.replica)) {
+        for (volume, refusal) in self
+            .record
+            .read(|record| record.required(state, &wanted.replica))
+        {
             if self.is_gone(&volume).await? {
                 return Err(refusal);
             }
@@ -131,16 +131,11 @@ impl NodeUnnamedVolumes {
             .map_err(|error| RuntimeError::Refused(format!("cannot write {FILE}: {error}")))
     }
 
-    /// Returns the Docker name of the volume with this key in the cluster state.
-    pub(crate) fn engine_name(&self, id: &VolumeId) -> String {
-        let found = self.record.read(|record| record.engine_name_of(id));
-        found.unwrap_or_else(|| id.volume.clone())
-    }
-
     /// Returns the volumes that `listed`, the engine's list for the cluster, lacks: the adopted
     /// ones, which have no labels, and the lost ones, which an operator must be able to remove.
     pub(crate) async fn unlisted(
         &self,
+        state: &ClusterState,
         listed: &[LocalVolume],
     ) -> Result<Vec<LocalVolume>, RuntimeError> {
         let record = self.record();
@@ -148,8 +143,9 @@ impl NodeUnnamedVolumes {
 
         for volume in record.all() {
             let name = &volume.engine_name;
-            let may_be_lost =
-                record.was_created(name) && listed.iter().all(|other| other.name != *name);
+            let may_be_lost = record.was_created(name)
+                && listed.iter().all(|other| other.name != *name)
+                && state.volume(&volume.deployment, name).is_none();
 
             if volume.is_adopted || may_be_lost && self.is_gone(volume).await? {
                 unlisted.push(LocalVolume {
@@ -171,20 +167,6 @@ impl NodeUnnamedVolumes {
             Some(volume) => self.is_gone(volume).await,
             None => Ok(false),
         }
-    }
-
-    /// Forgets the volumes that were lost with a named volume, which an operator has replaced.
-    pub(crate) async fn accept_losses(
-        &self,
-        state: &ClusterState,
-        named: &OwnedVolume,
-    ) -> Result<(), RuntimeError> {
-        for volume in self.record().companions(state, &self.node, named) {
-            if self.is_gone(&volume).await? {
-                self.forget(&volume.engine_name);
-            }
-        }
-        Ok(())
     }
 
     async fn is_gone(&self, volume: &UnnamedVolume) -> Result<bool, RuntimeError> {
@@ -210,12 +192,12 @@ impl NodeUnnamedVolumes {
         self.record.read(Clone::clone)
     }
 
-    /// Removes the volumes that the state no longer needs.
+    /// Removes the volumes of previews that have ended.
     pub(crate) async fn remove_obsolete(&self, state: &ClusterState) {
         let mut obsolete = Vec::new();
         let recorded = self
             .record
-            .update(|record| obsolete = record.obsolete(state, &self.node));
+            .update(|record| obsolete = record.obsolete(state));
         if recorded.is_err() {
             return;
         }

@@ -11,7 +11,8 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::cluster::queries::volume_grants::is_granted;
 use jaco_core::cluster::queries::volume_users::volume_users;
-use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
+use jaco_core::cluster::volume_copies::CopyFinding;
+use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, VolumeSource};
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::unnamed_volumes;
@@ -23,6 +24,7 @@ use jaco_core::ports::volume_worker::{WorkerJob, tree_stream};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::adopted;
 use jaco_core::volumes::places::mark_filled;
+use jaco_core::volumes::presence::{assigned, is_news};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -176,8 +178,7 @@ impl VolumeService {
     }
 
     /// Records that a transfer or an archive has replaced the data of a volume.
-    pub(crate) async fn mark_replaced(&self, id: &OwnedVolume) -> Result<(), RuntimeError> {
-        self.unnamed.accept_losses(&self.member.state(), id).await?;
+    pub(crate) fn mark_replaced(&self, id: &OwnedVolume) -> Result<(), RuntimeError> {
         self.presence.mark_replaced(id)
     }
 
@@ -224,14 +225,57 @@ impl VolumeService {
         granted.map_err(|_| VolumeError::NotGranted)
     }
 
-    /// Returns the Docker name of a volume, which differs for an unnamed one and a written bind.
+    /// Returns the Docker name of a volume, which differs from that in a command for one without a
+    /// name, and for a bind that the node has yet to report.
     fn engine_name(&self, id: &VolumeId) -> String {
+        let state = self.member.state();
         let owned = (id.deployment.clone(), id.volume.clone());
 
         self.binds
             .record
-            .read(|record| Some(record.data(&owned)?.volume.engine_name.clone()))
-            .unwrap_or_else(|| self.unnamed.engine_name(id))
+            .read(|record| {
+                Some(
+                    record
+                        .unverified(&state, &id.node, &owned)?
+                        .volume
+                        .engine_name
+                        .clone(),
+                )
+            })
+            .or_else(|| self.unnamed.record().engine_name_of(id))
+            .unwrap_or_else(|| id.recorded(&state).volume)
+    }
+
+    /// Checks that this node's volumes exist, and reports the names that the state lacks.
+    pub(crate) async fn check_all(&self) -> Result<(), RuntimeError> {
+        let node = &self.member.name;
+
+        for id in assigned(&self.member.state(), node) {
+            let state = self.member.state();
+            let Some(volume) = state.volume(&id.0, &id.1) else {
+                continue;
+            };
+            let name = match volume.source {
+                VolumeSource::Unnamed => {
+                    self.unnamed.record().sole(&state, node, &id.0, &volume.key)
+                }
+                _ => Some(
+                    self.binds
+                        .locate(&id)?
+                        .map_or_else(|| id.1.clone(), |found| found.engine_name),
+                ),
+            };
+
+            if let Some(name) = name
+                && is_news(&state, node, &id, &name)
+                && self.store.labels(&name).await?.is_some()
+            {
+                self.member
+                    .report_finding(&id, &CopyFinding::Located(name))
+                    .await;
+            }
+        }
+        self.presence.check_all().await
     }
 
     /// Unpacks a tar archive or the stream of an import.
@@ -357,7 +401,7 @@ impl NodeVolumes for VolumeService {
                 .filter_map(|name| adopted(&state, &self.member.name, name)),
         );
 
-        let unlisted = self.unnamed.unlisted(&volumes).await;
+        let unlisted = self.unnamed.unlisted(&state, &volumes).await;
         volumes.extend(unlisted.map_err(VolumeError::Engine)?);
 
         let unnamed = self.unnamed.record();
@@ -370,7 +414,7 @@ impl NodeVolumes for VolumeService {
         volumes.extend(
             self.binds
                 .record
-                .read(|record| record.volumes(&state, &self.member.name)),
+                .read(|record| record.unlisted(&state, &self.member.name)),
         );
         Ok(volumes)
     }
@@ -388,7 +432,7 @@ impl NodeVolumes for VolumeService {
     ) -> Result<(), String> {
         self.grant(id, VolumeAccess::Restore).await?;
         let name = &volume.engine_name;
-        let imported = unnamed_volumes::imported(id).filter(|found| found.name == *name);
+        let imported = unnamed_volumes::imported(id, volume);
         if *name != id.volume && imported.is_none() {
             return Err(VolumeError::WrongVolume.into());
         }
@@ -411,7 +455,7 @@ impl NodeVolumes for VolumeService {
 
         let filled = async {
             self.unpack(volume, archive).await?;
-            self.mark_replaced(&owned).await?;
+            self.mark_replaced(&owned)?;
             imported.map_or(Ok(()), |found| {
                 self.unnamed.add(&self.member.state(), &found)
             })
@@ -434,11 +478,6 @@ impl NodeVolumes for VolumeService {
         let removal = self.presence.begin_removal(&owned);
         let _removal = removal.map_err(VolumeError::Engine)?;
 
-        self.unnamed
-            .accept_losses(&self.member.state(), &owned)
-            .await
-            .map_err(VolumeError::Engine)?;
-
         // For the volume of another owner, only the caller's record of it is dropped.
         if self.belongs_to(id, &name).await? {
             // A helper may be reading the volume's mark, and Docker refuses until it has ended.
@@ -449,7 +488,14 @@ impl NodeVolumes for VolumeService {
                 }
                 tokio::time::sleep(HELPER_POLL_INTERVAL).await;
             }
-
+        }
+        if name != id.volume
+            || self
+                .presence
+                .is_absent(&owned)
+                .await
+                .map_err(VolumeError::Engine)?
+        {
             self.unnamed.forget(&name);
             self.binds.forget(&name).map_err(VolumeError::Engine)?;
         }

@@ -184,6 +184,7 @@ fn volume(view: View<'_>) -> Option<VolumeSpec> {
     };
     let external = external(&mut fields, name);
     let volume = VolumeSpec {
+        is_file: false,
         external: external.is_some(),
         engine_name: external
             .unwrap_or_else(|| fields.take("name", name))

@@ -27,8 +27,8 @@ use super::findings::Findings;
 use super::position::Positioned;
 use super::read::{Fields, Path, View, choice, list, string};
 use super::spec::{
-    ContainerSpec, Mount, MountSource, NetworkMode, NetworkSpec, Protocol, PublishedPort,
-    PullPolicy, VolumeSpec,
+    ContainerSpec, MountSource, NetworkMode, NetworkSpec, Protocol, PublishedPort, PullPolicy,
+    VolumeSpec,
 };
 use super::yaml::At;
 use crate::extras::PreStartStep;
@@ -118,33 +118,6 @@ fn services(view: View<'_>, declared: &Declared<'_>) -> Option<Vec<ComposeServic
         return view.invalid("the compose file declares no services");
     }
     Some(services)
-}
-
-/// Returns the replicated services that write to a named volume, and share none with another.
-/// Databases are left out, since their replicas cannot share files.
-pub(crate) fn with_own_volumes(services: &[ComposeService]) -> BTreeSet<&str> {
-    let mut users: BTreeMap<&str, BTreeSet<&ServiceName>> = BTreeMap::new();
-    for service in services {
-        for (key, _) in volume_mounts(service) {
-            users.entry(key).or_default().insert(&service.name);
-        }
-    }
-
-    let owners = services.iter().filter(|service| {
-        service.deploy.mode == deploy::Mode::Replicated
-            && !service.container.is_database()
-            && volume_mounts(service).any(|(_, mount)| !mount.read_only)
-            && volume_mounts(service).all(|(key, _)| users[key].len() == 1)
-    });
-    owners.map(|service| service.name.as_str()).collect()
-}
-
-fn volume_mounts(service: &ComposeService) -> impl Iterator<Item = (&str, &Mount)> {
-    let mounts = service.container.mounts.iter();
-    mounts.filter_map(|mount| match &mount.source {
-        MountSource::Volume { key, .. } => Some((key.as_str(), mount)),
-        _ => None,
-    })
 }
 
 /// Warns about initially empty folders that are mounted read-only and that no service writes to.

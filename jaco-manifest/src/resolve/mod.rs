@@ -361,7 +361,6 @@ fn generate(
                 head,
                 choice,
                 is_privileged,
-                &super::compose::with_own_volumes(&services),
                 binds,
             ))
         }

@@ -10,7 +10,8 @@ use crate::bind_facts::{BindOwners, OwnersByBind, is_placeholder};
 use crate::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
 use crate::bounds::{MAX_CONTENTS, MAX_PACKED_BYTES, MAX_PACKED_FILES};
 use crate::bundle::{BoundAs, Bundle};
-use crate::packed_tree::{Packer, is_large};
+use crate::data_volumes::KnownVolumes;
+use crate::packed_tree::{MAX_LISTED_FILES, Packer, is_large};
 use crate::paths::{self, parents};
 use crate::project_files::{FileError, ListedFile, ProjectFiles};
 use crate::spec::{Content, TreeShape};
@@ -26,26 +27,23 @@ struct SourceLimit {
     may_pack: bool,
 }
 
-/// The limit of a secret, a config, or a folder whose kind is inferred from its files.
+/// The limit of a secret or a config.
 const SMALL: SourceLimit = SourceLimit {
     bytes: 1 << 20,
     files: 4096,
     may_pack: false,
 };
-/// The limit of a file whose copy can become data. A node reads it to find the first write.
-const WATCHED: SourceLimit = SourceLimit {
+/// The limit of a writable bind. A node merges its files into a volume one by one.
+const WRITABLE: SourceLimit = SourceLimit {
     bytes: MAX_CONTENTS as u64,
-    ..SMALL
+    files: MAX_LISTED_FILES,
+    may_pack: false,
 };
 const LARGE: SourceLimit = SourceLimit {
     bytes: MAX_PACKED_BYTES,
     files: MAX_PACKED_FILES,
     may_pack: true,
 };
-
-/// The endings of files that are not text, and that no program changes in place.
-const ASSETS: &str =
-    ".avif .ds_store .eot .gif .ico .jpeg .jpg .otf .pdf .png .sql.gz .ttf .webp .woff .woff2";
 
 const ADVICE: &str =
     "data: a volume, filled by `jaco volume import`; config: a fresh copy at each restart";
@@ -129,10 +127,16 @@ impl<'a> ProjectReader<'a> {
             .binds
             .iter()
             .filter_map(|(path, bound)| {
-                // An inferred bind is small, and one of the kind `data` has only folders.
+                // Only a bind that a node may put into a volume needs the owner of each file.
+                let mut files = taken
+                    .files
+                    .iter()
+                    .filter(|(source, _)| paths::is_same_path(source, path));
+                let is_packed =
+                    files.any(|(_, files)| files.iter().any(|file| file.packed.is_some()));
                 let mut owners = self
                     .files
-                    .owners(&self.locate(path).ok()?, !bound.is_chosen)?;
+                    .owners(&self.locate(path).ok()?, !bound.is_chosen && !is_packed)?;
                 owners.leads_into = leads_into(path, &real_paths);
                 Some((path.clone(), owners))
             })
@@ -160,9 +164,8 @@ impl<'a> ProjectReader<'a> {
         Ok(())
     }
 
-    /// Infers the kind of a bind that `jaco.yaml` does not set. Anything that may be data is never
-    /// treated as disposable config.
-    fn infer_kind(&self, path: &str, read_only: bool) -> Result<BindKind, ContentError> {
+    /// Returns the kind of a bind that `jaco.yaml` does not set, and reads its files if it has any.
+    fn default_kind(&self, path: &str, read_only: bool) -> Result<BindKind, ContentError> {
         let listed = match self.list(&self.locate(path)?) {
             Err(FileError::NotFound) => return Ok(BindKind::Data),
             listed => listed?,
@@ -174,31 +177,17 @@ impl<'a> ProjectReader<'a> {
             return Err(ContentError::InHome);
         }
 
-        // A single file cannot be a volume, so a database in one is a copy whose writes last.
-        if self.is_file(path) {
-            let is_plain = read_only && listed[0].mode & 0o004 != 0;
-            self.tree(path, if is_plain { LARGE } else { WATCHED })?;
-            return Ok(BindKind::Config);
-        }
-
-        let files = self.tree(path, SMALL)?;
-        let contents = &self.taken.borrow().contents;
-        let is_text = |file: &CarriedFile| {
-            let bytes = contents.get(&file.content).and_then(Content::bytes);
-            let text = std::str::from_utf8(bytes.unwrap_or_default());
-            text.is_ok_and(|text| !text.contains('\0'))
-        };
-
-        // Pictures next to text are a website. On their own, they are more likely to be uploads.
-        let has_text = files
-            .iter()
-            .any(|file| is_text(file) && !is_placeholder(&file.path));
-        let is_source = |file: &CarriedFile| is_text(file) || has_text && is_asset(&file.path);
-        if read_only || files.iter().all(is_source) {
-            Ok(BindKind::Config)
-        } else {
-            Err(ContentError::NotText)
-        }
+        // The owner of a private file lasts only in a volume, which takes no packed files.
+        let is_private = self.is_file(path) && listed[0].mode & 0o004 == 0;
+        self.tree(
+            path,
+            if read_only && !is_private {
+                LARGE
+            } else {
+                WRITABLE
+            },
+        )?;
+        Ok(BindKind::Config)
     }
 
     /// Returns the error for a bind of unknown kind, with the setting to add to `jaco.yaml`.
@@ -231,8 +220,10 @@ impl<'a> ProjectReader<'a> {
                 "mount its folder instead, or {setting}: each container then writes its \
                  own copy"
             )
-        } else {
+        } else if read_only {
             format!("{setting} ({ADVICE})")
+        } else {
+            format!("add `:ro` if it is only read, or {setting} ({ADVICE})")
         };
 
         // `jaco init` must never opt in to dropping writes, or to sending the home directory.
@@ -437,7 +428,7 @@ impl ContentSource for ProjectReader<'_> {
         let kind = match chosen.or(inferred) {
             Some(kind) => kind,
             None => {
-                let inferred = self.infer_kind(path, read_only);
+                let inferred = self.default_kind(path, read_only);
                 inferred
                     .map_err(|reason| self.unknown_kind_error(bind.clone(), read_only, reason))?
             }
@@ -463,6 +454,14 @@ impl ContentSource for ProjectReader<'_> {
 
     fn replaces_host_path(&self, path: &str) -> bool {
         self.choices.of(&paths::join("", path)).is_some()
+    }
+
+    fn binds(&self) -> BTreeMap<String, BoundAs> {
+        self.taken.borrow().binds.clone()
+    }
+
+    fn known_volumes(&self) -> KnownVolumes {
+        KnownVolumes::default()
     }
 
     fn taken(&self) -> BTreeMap<String, Content> {
@@ -503,12 +502,6 @@ fn shape_of(owners: BindOwners, listed: &[ListedFile]) -> TreeShape {
         .filter(|path| !filled.contains(path.as_str()) && !shape.is_linked(path))
         .collect();
     shape
-}
-
-fn is_asset(path: &str) -> bool {
-    let path = path.to_ascii_lowercase();
-
-    ASSETS.split(' ').any(|ending| path.ends_with(ending))
 }
 
 impl SourceLimit {

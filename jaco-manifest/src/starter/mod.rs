@@ -140,7 +140,7 @@ pub(crate) fn write(
     head: &str,
     choice: Option<DomainChoice<'_>>,
     is_privileged: impl Fn(&str) -> bool,
-    with_own_volumes: &BTreeSet<&str>,
+
     undecided: impl Fn(&str) -> Option<(String, &'static str)>,
 ) -> Starter {
     let services: Vec<_> = compose
@@ -209,9 +209,7 @@ pub(crate) fn write(
             );
         }
         let mut settings = settings(service, is_privileged(name), &undecided);
-        if with_own_volumes.contains(name) {
-            settings += "    volumes: shared # between its replicas, as in compose; or per-node\n";
-        }
+
         settings.extend(updates.get(name).copied());
         if !settings.is_empty() {
             let _ = write!(entries, "  - name: {}\n{settings}", scalar(name));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::data_volumes::split_unnamed;
 use crate::findings::{Findings, listed};
 use crate::paths::is_same_path;
 use crate::read::Located;
@@ -81,12 +82,22 @@ pub(crate) fn check_sharing(
 
 fn mistake(name: &str, policy: &VolumePolicy, spec: &DeploymentSpec) -> Option<String> {
     let Some((key, volume)) = spec.volumes.iter().find(|(key, _)| is_same_path(key, name)) else {
+        // The image may declare it.
+        if split_unnamed(name).is_some_and(|(service, _)| spec.services.contains_key(service)) {
+            return None;
+        }
+
         let known = listed(spec.volumes.keys().map(String::as_str));
         return Some(format!(
             "no service mounts a volume {name:?}; the volumes are: {known}"
         ));
     };
-    if policy.backup.is_none() && policy.standby.is_none() {
+    if policy
+        .backup
+        .as_ref()
+        .is_none_or(|backup| backup.is_implied)
+        && (policy.standby.is_none() || policy.is_standby_implied)
+    {
         return None;
     }
     if !volume.is_plain() {

@@ -83,18 +83,18 @@ pub enum Notice {
     StartFirstOverruled { name: ServiceName, reason: String },
     #[display("{name} stops before its replacement starts, because {reason}")]
     StopsFirst { name: ServiceName, reason: String },
-    #[display(
-        "{name} stops before its replacement starts, because it can write to {path}; if it only \
-         reads that bind, `:ro` avoids the gap"
-    )]
-    StopsFirstForBind { name: ServiceName, path: String },
     #[display("{name} is down while its pre_start runs, because both write to its volumes")]
     DownForPreStart { name: ServiceName },
     #[display(
-        "the replicas of {name} run on one node, because they can write to {path}; if they only \
-         read it, `:ro` lets them spread"
+        "{name} can write to {paths}, so it stays on the node that has those writes; if it only \
+         reads them, add `:ro`, which lets it spread, fail over and update without a gap"
     )]
-    ReplicasOnOneNode { name: ServiceName, path: String },
+    TiedByBind { name: ServiceName, paths: String },
+    #[display(
+        "{path} is now a copy of the project's files; whatever was written to it stays in its \
+         volume until you run {remove}"
+    )]
+    BindFreed { path: String, remove: Suggestion },
     #[display("{path:?} is mounted read-only, because {service:?} is `read_only`")]
     ReadOnlyFile { path: String, service: String },
     #[display("{name} has only internal networks, so its ports open only on 127.0.0.1")]
@@ -325,10 +325,6 @@ pub enum Notice {
     #[display("{name} loses its schedule, and runs at each `docker compose up`")]
     ScheduleStays { name: ServiceName },
     #[display(
-        "files outside the new folder, such as {path}, lack the owners that containers have set"
-    )]
-    OwnersStay { path: String },
-    #[display(
         "this import drops hard links, holes and extended attributes; keeping them needs Linux \
          on this machine"
     )]
@@ -459,21 +455,10 @@ pub enum Notice {
     },
 
     // Not harmless: data is split, unprotected or not updated, as `docs/guides/data.md` describes.
-    #[display(
-        "each of the {replicas} replicas of {name} gets its own, initially empty volume; they \
-         do not share data. Choose `volumes: shared` or `volumes: per-node` in jaco.yaml"
-    )]
-    VolumePerReplica { replicas: u32, name: ServiceName },
     #[display("volume {key:?} is not backed up: it is external or has a driver")]
     ForeignVolumeNotBackedUp { key: String },
     #[display("each replica has its own volume {key:?}, and only the first is backed up")]
     OnlyFirstReplicaBackedUp { key: String },
-    #[display(
-        "the first write to {paths} ties its service to a node; if that node fails before it \
-         has reported the write, the service starts elsewhere without it. Add `:ro` to a bind \
-         that is only read, or set a folder to `data` in `binds` to tie it from the start"
-    )]
-    UnwrittenCopy { paths: String },
     #[display(
         "{path} is a volume, so the project's changes to {files:.300} do not arrive; copy them \
          into a container with `jaco cp`"
@@ -504,14 +489,10 @@ pub enum Notice {
     SecretReverts { target: String, name: ServiceName },
     #[display("volume {key} has no backup, so it is not restored")]
     VolumeNotRestored { key: String },
-    #[display("{key} has no name, and starts empty if it is missing too")]
-    UnnamedVolumeMayBeEmpty { key: String },
     #[display("volume {key} has no backup, and starts empty")]
     VolumeStartsEmpty { key: String },
     #[display("{service}:{path} has no name, and starts empty")]
     UnnamedVolumeStartsEmpty { service: String, path: String },
-    #[display("the writes of {service} to {path} stay behind")]
-    WritesStayBehind { service: String, path: String },
     #[display("{service}:{path} is a path of the host, and will show what {to} has there")]
     HostPathDiffers {
         service: String,

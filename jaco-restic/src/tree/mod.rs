@@ -19,7 +19,7 @@ use crate::format::id::Id;
 pub(crate) use attributes::Attribute;
 pub use owners::RootIds;
 pub(crate) use time::FileTime;
-pub(crate) use walk::{STAGE_IN_VOLUME, has_vanished, stamp, walk};
+pub(crate) use walk::{STAGE_IN_VOLUME, has_vanished, walk};
 
 /// A part of a file's contents.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

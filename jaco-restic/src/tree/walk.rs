@@ -1,7 +1,6 @@
 //! Lists the files of a volume, which may be changing.
 
 use std::ffi::OsString;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -41,17 +40,6 @@ pub(crate) fn walk(
         stack.extend(children.filter(|(path, _)| path.as_os_str() != STAGE_IN_VOLUME));
     }
     Ok(())
-}
-
-/// Returns a hash of all paths and their metadata.
-pub(crate) fn stamp(root: &Path) -> JobResult<u64> {
-    let mut hasher = DefaultHasher::new();
-
-    walk(root, |path, stat| {
-        (path, stat).hash(&mut hasher);
-        Ok(())
-    })?;
-    Ok(hasher.finish())
 }
 
 /// Returns true if an error means that a path is gone, or has become another type of file.

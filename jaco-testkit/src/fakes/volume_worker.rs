@@ -1,7 +1,6 @@
 //! A worker that copies the volumes of the fake engine.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
@@ -123,10 +122,7 @@ impl FakeWorker {
                     volume.mark
                 })?;
             }
-            WorkerJob::Stamp => {
-                outcome.stamp =
-                    BuildHasherDefault::<DefaultHasher>::new().hash_one(self.data(name)?);
-            }
+
             WorkerJob::RequireRemovable => {}
             WorkerJob::Verify(id) => drop(folder.load(id).await?),
             WorkerJob::Repair => {

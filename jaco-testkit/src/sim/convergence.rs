@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jaco_core::cluster::node::NodeStatus;
-use jaco_core::cluster::volume_copies::FormerCopy;
+use jaco_core::cluster::volumes::InstanceState;
 use jaco_core::cluster::{ClusterState, blobs};
 use jaco_core::id::ClusterId;
 use jaco_core::node::containers::log_archive::SegmentFilter;
@@ -195,10 +195,9 @@ async fn check_volumes(state: &ClusterState, host: &SimHost) -> Result<(), Broke
         let is_held = state
             .holders(&volume.deployment, &volume.name)
             .any(|node| *node == host.name);
-        let record = state.volume_copies.record(&volume.deployment, &volume.name);
-        let former = record.and_then(|record| record.former.get(&host.name));
+        let instance = state.instance(&volume.deployment, &volume.name, &host.name);
         hold!(
-            is_held || former == Some(&FormerCopy::SetAside),
+            is_held || instance == Some(InstanceState::SetAside),
             "{} has no owner",
             volume.name
         );

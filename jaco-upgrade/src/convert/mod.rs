@@ -6,6 +6,7 @@
 mod deployments;
 mod records;
 mod state;
+mod volumes;
 
 use jaco_core::cluster::backup::BackupMeta;
 use jaco_core::cluster::invariants::{self, BrokenInvariant};
@@ -143,8 +144,16 @@ pub fn read_bundle(json: &[u8]) -> Result<Bundle, Error> {
 pub fn read_saved_deployment(json: &str) -> Result<SavedDeployment, serde_json::Error> {
     let mut saved: Value = serde_json::from_str(json)?;
     if let Some(bundle) = saved.get_mut("bundle") {
+        let is_former = bundle.get("facts").is_none();
         deployments::convert_bundle(bundle)?;
+
+        if is_former {
+            let mut converted = serde_json::from_value(bundle.take())?;
+            volumes::pin_saved_scopes(&mut converted);
+            *bundle = serde_json::to_value(converted)?;
+        }
     }
+
     serde_json::from_value(saved)
 }
 

@@ -62,7 +62,7 @@ fn store(
             // Its lists of blobs and images follow from the revisions.
             new["deleted"][name] = json!({
                 "at": record["at"],
-                "unnamed_volumes": record["unnamed_volumes"],
+
                 "deployment": deployments::convert(&deployment)?,
             });
         }

@@ -3,7 +3,7 @@
 use jaco_core::cluster::state::STATE_FORMAT;
 use serde_json::{Map, Value, json};
 
-use super::{UpgradeError, deployments, each, records, take, unwrap_text};
+use super::{UpgradeError, deployments, each, records, take, unwrap_text, volumes};
 use crate::v3::cluster::ClusterState;
 use crate::v3::cluster::addresses::AddressKeeper;
 use crate::v3::cluster::apply::migration::enter_format_2;
@@ -51,6 +51,7 @@ pub(super) fn convert(old: &ClusterState) -> Result<Value, UpgradeError> {
     convert_incidents(&old, &mut new);
     convert_copies(&mut new)?;
     records::convert(&old, &mut new)?;
+    volumes::convert(&mut new)?;
     Ok(new)
 }
 

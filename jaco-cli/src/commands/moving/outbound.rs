@@ -10,12 +10,10 @@ use jaco_client::messages::{NameRequest, ReadRequest, VolumeRequest};
 use jaco_client::project::{self, JACO};
 use jaco_client::{Client, platform};
 use jaco_core::error::Error;
-use jaco_core::manifest::bind_facts::FileOwners;
 use jaco_core::manifest::project_files::{COMPOSE_NAMES, OVERRIDE_NAMES};
 use jaco_core::manifest::{Builds, without_folder};
 use jaco_core::moving::outbound::{self, PlannedExport};
 use jaco_core::node::containers::bind_seed::SINGLE_FILE;
-use jaco_core::notice::Notice;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -121,18 +119,10 @@ pub(crate) async fn run(context: &Context, args: &MoveOutArgs) -> Result<(), Fai
 
         stop::suspend(context, name, &mut stopped).await?;
 
-        // A bind can become data while its container stops.
         let list = with_retries(|| client.volumes(CONSISTENT)).await?;
         let exports = outbound::exports(&bundle, &spec, &mounted, &list, &running)?;
         let at_rest = waiting::read(context, name).await?;
         outbound::require_unused(&exports, &at_rest.status)?;
-
-        let skipped = set_owners(&folder, &outbound::owners(&bundle, &at_rest));
-        if let Some(path) = skipped.map_err(cannot_write)?.first() {
-            context.printer.notice(&Notice::OwnersStay {
-                path: path.to_string(),
-            });
-        }
 
         for export in exports
             .iter()
@@ -231,41 +221,6 @@ fn remove_copied(path: &Path) -> io::Result<()> {
     } else {
         fs::remove_file(path)
     }
-}
-
-/// Sets the owners of files in `folder`. Skips and returns the paths that lead out of it.
-fn set_owners(folder: &Path, owners: &FileOwners) -> io::Result<Vec<String>> {
-    let mut skipped = Vec::new();
-
-    for (path, owner) in owners {
-        // A bind that is copied from its volume is not there yet.
-        let Ok(real) = folder.join(path).canonicalize() else {
-            continue;
-        };
-
-        if real.starts_with(folder) {
-            set_owner(&real, *owner).map_err(|error| {
-                io::Error::other(format!("{path}: {error}; only root can set its owner"))
-            })?;
-        } else {
-            skipped.push(path.clone());
-        }
-    }
-    Ok(skipped)
-}
-
-#[cfg(unix)]
-fn set_owner(path: &Path, (uid, gid): (u32, u32)) -> io::Result<()> {
-    // A new owner clears the setuid bit.
-    let permissions = fs::metadata(path)?.permissions();
-
-    std::os::unix::fs::chown(path, Some(uid), Some(gid))?;
-    fs::set_permissions(path, permissions)
-}
-
-#[cfg(not(unix))]
-fn set_owner(_: &Path, _: (u32, u32)) -> io::Result<()> {
-    Ok(())
 }
 
 fn copy_access(from: &Path, to: &Path) -> io::Result<()> {

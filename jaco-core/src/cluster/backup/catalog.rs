@@ -142,7 +142,8 @@ pub fn fingerprint(state: &ClusterState) -> Option<String> {
         .deployments
         .values()
         .map(|deployment| (&deployment.name, deployment.current, deployment.ran_whole));
-    let volumes = state.volumes.values().flat_map(BTreeMap::keys);
+    let volumes = state.volumes.values().flatten();
+    let volumes = volumes.map(|(name, volume)| (name, &volume.history));
     let certificates = state
         .certs
         .values()
@@ -152,7 +153,6 @@ pub fn fingerprint(state: &ClusterState) -> Option<String> {
         store,
         last_command(state),
         state.epoch(),
-        &state.generations,
         Vec::from_iter(revisions),
         Vec::from_iter(volumes),
         Vec::from_iter(certificates),

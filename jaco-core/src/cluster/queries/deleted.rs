@@ -1,11 +1,10 @@
 //! Finds what `jaco undelete` would bring back.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::cluster::deployment::{Deployment, Revision};
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::unnamed;
+
 use crate::error::{Error, ErrorCode};
 use crate::id::DeploymentName;
 
@@ -46,19 +45,4 @@ impl Deployment {
             .and_then(|healthy| self.revisions.get(&healthy))
             .unwrap_or(self.revision())
     }
-}
-
-/// Returns the keys of the unnamed volumes that go with a deployment whose deletion has not ended.
-pub(crate) fn unnamed_volumes(state: &ClusterState, deployment: &Deployment) -> BTreeSet<String> {
-    let Some(volumes) = state.volumes.get(&deployment.name) else {
-        return BTreeSet::new();
-    };
-
-    deployment
-        .spec()
-        .services
-        .iter()
-        .flat_map(|(name, service)| unnamed(volumes, name, service))
-        .map(str::to_owned)
-        .collect()
 }

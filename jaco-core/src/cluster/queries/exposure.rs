@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::id::{DeploymentName, Domain, Identity, ServiceName, is_dns_label, is_domain};
 use crate::manifest::route_rules::{ForwardAuth, RouteRules};
 use crate::manifest::spec::{DeploymentSpec, RouteSpec};
+use crate::manifest::volume_policy::VolumePolicy;
 use crate::web_url::WebUrl;
 
 /// The path whose requests the login server must approve.
@@ -75,6 +76,7 @@ impl ApiExposure {
             volumes: BTreeMap::new(),
             contents: BTreeMap::new(),
             policies: BTreeMap::new(),
+            default_policy: VolumePolicy::default(),
             previews: None,
         })
     }

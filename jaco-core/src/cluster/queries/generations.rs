@@ -7,20 +7,23 @@
 //! The cluster can go backwards too. The store gets a receipt for each backup that the cluster has
 //! recorded, from which it learns again what it has forgotten.
 
-use crate::cluster::generations::GenerationRecord;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::VolumeSnapshot;
+use crate::cluster::volumes::VolumeHistory;
 use crate::id::{DeploymentName, NodeName};
 use crate::time::Timestamp;
 
-impl GenerationRecord {
-    pub(crate) fn of(state: &ClusterState, deployment: &DeploymentName) -> Self {
-        state
-            .generations
-            .get(deployment)
-            .cloned()
-            .unwrap_or_default()
-    }
+/// Returns the history of a volume, which is empty for a new one.
+pub(crate) fn history(
+    state: &ClusterState,
+    deployment: &DeploymentName,
+    volume: &str,
+) -> VolumeHistory {
+    let volume = state.volume(deployment, volume);
+
+    volume
+        .map(|volume| volume.history.clone())
+        .unwrap_or_default()
 }
 
 /// Returns the generation of a volume's newest copy, or the zero time if it has none.
@@ -43,17 +46,7 @@ pub(crate) fn is_marked(
     volume: &str,
     node: &NodeName,
 ) -> bool {
-    GenerationRecord::of(state, deployment).marked.get(volume) == Some(node)
-}
-
-pub(crate) fn was_outdated(
-    state: &ClusterState,
-    deployment: &DeploymentName,
-    volume: &str,
-) -> bool {
-    GenerationRecord::of(state, deployment)
-        .outdated
-        .contains(volume)
+    history(state, deployment, volume).marked_by.as_ref() == Some(node)
 }
 
 /// Returns true if data of a generation lacks the newest copy, and no operator has accepted that.
@@ -67,7 +60,7 @@ pub(crate) fn is_behind(
 
     generation < newest
         && state.holders(deployment, volume).count() == 1
-        && GenerationRecord::of(state, deployment).adopted.get(volume) < Some(&newest)
+        && history(state, deployment, volume).adopted < Some(newest)
 }
 
 /// Returns true if the state is from before the backup in a receipt. One that knows of no backup
@@ -81,9 +74,7 @@ pub(crate) fn is_forgotten(
     let Some(record) = state.volume_copies.record(deployment, volume) else {
         return false;
     };
-    let restored = GenerationRecord::of(state, deployment)
-        .restored
-        .remove(volume);
+    let restored = history(state, deployment, volume).restored;
 
     record
         .backup

@@ -1,31 +1,47 @@
 //! Finds the nodes to which paths of the host and external volumes tie a replica.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::deployment::{Deployment, Replica};
-use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::state::ClusterState;
-use crate::id::DeploymentName;
+use crate::id::{DeploymentName, NodeName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use crate::manifest::storage::overlaps;
 use crate::shell::Suggestion;
 
-impl HostDataRecord {
-    /// Returns the record, with the containers that an earlier version has started.
-    pub(crate) fn of(state: &ClusterState, name: &DeploymentName) -> Self {
-        let mut record = state.host_data.get(name).cloned().unwrap_or_default();
+/// Returns the nodes that have any part of a path, with the index of its last use there. They
+/// include those that have left, since no copy can replace such data.
+pub(crate) fn holders<'a>(
+    state: &'a ClusterState,
+    deployment: &DeploymentName,
+    path: &str,
+) -> BTreeMap<&'a NodeName, u64> {
+    let volumes = state.volumes.get(deployment).into_iter().flatten();
+    let parts = volumes.filter(|(other, volume)| !volume.is_managed() && overlaps(path, other));
+    let mut holders = BTreeMap::new();
 
-        if let Some(deployment) = state.deployments.get(name) {
-            // A node reports a replica as starting before it creates the container.
-            let users = deployment
-                .replicas
-                .values()
-                .filter(|replica| replica.is_started() && replica.observed.container_id.is_some());
-            for replica in users {
-                record.add(of_replica(deployment, replica), &replica.node, state.index);
-            }
-        }
-        record
+    for (node, instance) in parts.flat_map(|(_, volume)| &volume.instances) {
+        let last = holders.entry(node).or_default();
+        *last = instance.last_used.max(*last);
     }
+    holders
+}
+
+/// Returns each piece of a service's host data with the node on which it was used last.
+pub(crate) fn homes<'a>(
+    state: &'a ClusterState,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+) -> Vec<(String, &'a NodeName)> {
+    spec.host_data(service)
+        .into_iter()
+        .filter(|_| spec.has_one_home(service))
+        .filter_map(|path| {
+            let holders = holders(state, &spec.name, &path).into_iter();
+            let (node, _) = holders.max_by_key(|(_, index)| *index)?;
+            Some((path, node))
+        })
+        .collect()
 }
 
 /// Returns the host data of a replica. A service on each of several nodes ties no other to them.
@@ -43,14 +59,12 @@ pub(crate) fn obstacle(
     spec: &DeploymentSpec,
     service: &ServiceSpec,
 ) -> Option<String> {
-    let name = &spec.name;
-    let (path, node) = HostDataRecord::of(state, name)
-        .homes(spec, service)
-        .into_iter()
-        .find(|(_, node)| !state.nodes.contains_key(node))?;
+    let mut homes = homes(state, spec, service).into_iter();
+    let (path, node) = homes.find(|(_, node)| !state.nodes.contains_key(*node))?;
+
     Some(format!(
         "{path} was on {node}, which has left; {}",
-        advice(name, &path)
+        advice(&spec.name, &path)
     ))
 }
 

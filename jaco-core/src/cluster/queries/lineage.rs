@@ -6,7 +6,7 @@ use super::kept_data::keeps_data;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::unnamed;
+
 use crate::id::{DeploymentName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind};
 
@@ -51,18 +51,11 @@ impl LineageRecord {
 }
 
 /// Returns true for a service with several replicas, of which each has its own data.
-pub(crate) fn has_distinct_replicas(
-    state: &ClusterState,
-    deployment: &Deployment,
-    name: &ServiceName,
-) -> bool {
+pub(crate) fn has_distinct_replicas(deployment: &Deployment, name: &ServiceName) -> bool {
     let spec = deployment.spec();
 
     spec.services.get(name).is_some_and(|service| {
-        let has_unnamed = state
-            .volumes
-            .get(&deployment.name)
-            .is_some_and(|volumes| unnamed(volumes, name, service).next().is_some());
+        let has_unnamed = service.has_unnamed_volume();
 
         service.replicas > 1
             && service.placement != Placement::Global

@@ -1,48 +1,62 @@
 //! Volumes that are missing on their node, or whose node has been removed. Their services wait
 //! until an operator restores the data or accepts the loss. See `docs/guides/data.md`.
 
-use std::collections::BTreeMap;
-
 use super::volume_users::mounts_volume;
-use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::CopyRecord;
-use crate::cluster::volumes::{is_unnamed, unnamed, unnamed_key};
-use crate::cluster::{self, written_binds};
+use crate::cluster::volumes::{InstanceState, Volume, VolumeLoss};
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::managed_volumes::of_service;
-use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
 use crate::shell::Suggestion;
 
-/// Returns the lost volumes of a deployment, by their keys in
-/// [`crate::cluster::volumes::VolumeNodes`], each with the node that had it. A volume that is being
+/// Returns the lost volumes of a deployment, each with the node that had it. A volume that is being
 /// restored or is in use does not count.
 pub(crate) fn all<'a>(
     state: &'a ClusterState,
     deployment: &'a Deployment,
 ) -> impl Iterator<Item = (&'a str, &'a NodeName)> {
-    let copies = &state.volume_copies;
-    let records = copies.records.get(&deployment.name).into_iter().flatten();
+    let name = &deployment.name;
 
-    records.filter_map(move |(volume, record)| {
-        let node = record.lost_with.as_ref()?;
-        let is_in_use = users(deployment, volume).next().is_some()
-            && !is_missing(state, &deployment.name, volume);
-        let is_awaited = !is_in_use && copies.transfer(&deployment.name, volume).is_none();
-        (is_awaited && !has_driver(deployment, volume)).then_some((volume.as_str(), node))
-    })
+    state
+        .managed_volumes(name)
+        .filter_map(move |(volume, record)| {
+            let (node, loss) = record.loss()?;
+            let is_in_use =
+                loss == VolumeLoss::NodeRemoved && users(deployment, volume).next().is_some();
+            let is_awaited = !is_in_use && state.volume_copies.transfer(name, volume).is_none();
+            (is_awaited && !has_driver(deployment, volume)).then_some((volume, node))
+        })
 }
 
 /// Returns true for a lost volume whose node is still a member.
 pub(crate) fn is_missing(state: &ClusterState, deployment: &DeploymentName, volume: &str) -> bool {
-    let record = state.volume_copies.record(deployment, volume);
-    let node = record.and_then(|record| record.lost_with.as_ref());
+    state
+        .loss(deployment, volume)
+        .is_some_and(|(_, loss)| loss != VolumeLoss::NodeRemoved)
+}
 
-    node.is_some_and(|node| {
-        state
-            .holders(deployment, volume)
-            .any(|holder| holder == node)
-    })
+/// Returns the volumes that are missing on single nodes, for which a replica of a service waits.
+pub(crate) fn awaited_per_node<'a>(
+    state: &'a ClusterState,
+    deployment: &Deployment,
+    (name, service): (&ServiceName, &ServiceSpec),
+) -> Vec<(&'a str, &'a NodeName)> {
+    let active = deployment
+        .replicas_of(name)
+        .filter(|replica| replica.phase == Phase::Active);
+    let is_short =
+        service.placement == Placement::Global || active.count() < service.replicas as usize;
+
+    state
+        .managed_volumes(&deployment.name)
+        .filter(|(volume, _)| is_short && is_mounted(deployment, service, volume))
+        .flat_map(|(volume, record)| {
+            let nodes = record.nodes_in(InstanceState::Lost(VolumeLoss::MissingPerNode));
+            nodes.map(move |node| (volume, node))
+        })
+        .collect()
 }
 
 /// Returns the replicas that mount a volume and have not ended.
@@ -54,39 +68,16 @@ fn users<'a>(deployment: &'a Deployment, volume: &'a str) -> impl Iterator<Item 
     })
 }
 
-/// Returns true if the next replica of a service would mount a volume or a written bind.
-pub(crate) fn is_mounted(
-    deployment: &Deployment,
-    (name, service): (&ServiceName, &ServiceSpec),
-    volume: &str,
-) -> bool {
-    match volume.strip_prefix(&unnamed_key(name, "")) {
-        Some(path) => service.keeps(path),
-        None => {
-            of_service(deployment.spec(), service).any(|mounted| mounted == volume)
-                || written_binds::lasting(&deployment.revision().bundle, name, service)
-                    .values()
-                    .any(|path| {
-                        written_binds::is_volume_of(deployment, deployment.current, path, volume)
-                    })
-        }
-    }
+/// Returns true if the next replica of a service would mount a volume.
+pub(crate) fn is_mounted(deployment: &Deployment, service: &ServiceSpec, volume: &str) -> bool {
+    of_service(deployment.spec(), service).any(|mounted| mounted == volume)
 }
 
-/// Returns the name of a volume in commands: its key in the compose file, or `<service>:<path>`.
+/// Returns the name of a volume in commands: its key in the spec.
 pub(crate) fn display_key<'a>(spec: &'a DeploymentSpec, volume: &'a str) -> &'a str {
     let mut volumes = spec.volumes.iter();
     let declared = volumes.find(|(_, declared)| declared.engine_name == volume);
     declared.map_or(volume, |(key, _)| key)
-}
-
-/// Works like [`display_key`], and returns the path for the written copy of a bind.
-pub(crate) fn key_of<'a>(deployment: &'a Deployment, volume: &'a str) -> &'a str {
-    let mut binds = deployment.revision().bundle.binds.keys();
-
-    binds
-        .find(|path| written_binds::volume_name(&deployment.name, path) == volume)
-        .map_or_else(|| display_key(deployment.spec(), volume), String::as_str)
 }
 
 /// Returns the reason why a service waits for a lost volume, with the commands that end the wait.
@@ -95,8 +86,9 @@ pub(crate) fn obstacle(
     deployment: &Deployment,
     service: (&ServiceName, &ServiceSpec),
 ) -> Option<String> {
-    let (volume, node) =
-        all(state, deployment).find(|(volume, _)| is_mounted(deployment, service, volume))?;
+    let (volume, node) = all(state, deployment)
+        .find(|(volume, _)| is_mounted(deployment, service.1, volume))
+        .or_else(|| awaited_per_node(state, deployment, service).pop())?;
     let (problem, advice) = describe(state, deployment, volume, node);
 
     Some(format!("{problem}; {advice}"))
@@ -110,20 +102,22 @@ pub(crate) fn describe(
     node: &NodeName,
 ) -> (String, String) {
     let spec = deployment.spec();
-    let target = format!("{}/{}", deployment.name, key_of(deployment, volume));
+    let key = display_key(spec, volume);
+    let target = format!("{}/{key}", deployment.name);
+
+    let instance = state.instance(&deployment.name, volume, node);
+    if instance == Some(InstanceState::Lost(VolumeLoss::MissingPerNode)) {
+        return describe_per_node(&target, node);
+    }
 
     let record = state.volume_copies.record(&deployment.name, volume);
     let standby = record.and_then(|record| record.standby.as_ref());
     let backup = record.and_then(CopyRecord::restorable_at);
-    let policy = spec.policies.get(display_key(spec, volume));
-    let is_backed_up = backup.is_some() || policy.is_some_and(|policy| policy.backup.is_some());
-
-    let is_named = spec.volumes.contains_key(display_key(spec, volume));
+    let is_backed_up = backup.is_some() || state.backup_policy(spec, key).is_some();
 
     let mut remedies = Vec::new();
     let is_on_member = is_missing(state, &deployment.name, volume);
-    let is_outdated = is_on_member
-        && cluster::queries::generations::was_outdated(state, &deployment.name, volume);
+    let is_outdated = instance == Some(InstanceState::Lost(VolumeLoss::Outdated));
     let problem = if is_outdated {
         format!("volume {target} on {node} is older than its last copy, as after a VM snapshot")
     } else if is_on_member {
@@ -154,7 +148,7 @@ pub(crate) fn describe(
                 restore = Suggestion::new("jaco backup restore").arg(&target)
             ),
         );
-    } else if is_named && !is_outdated && standby.is_none() {
+    } else if !is_outdated && standby.is_none() {
         let has_others = state.holders(&deployment.name, volume).count() > 1;
         let mut import = Suggestion::new("jaco backup import")
             .arg(&target)
@@ -192,33 +186,23 @@ pub(crate) fn describe(
         ));
     }
 
-    let advice = remedies.join(", or ") + &unnamed_caveat(state, deployment, volume);
-    (problem, advice)
+    (problem, remedies.join(", or "))
 }
 
-/// Returns the end of the advice for a lost volume, if its services also have unnamed volumes.
-/// Replacing the volume accepts the loss of those too.
-pub(super) fn unnamed_caveat(
-    state: &ClusterState,
-    deployment: &Deployment,
-    volume: &str,
-) -> String {
-    let spec = deployment.spec();
-    let Some(volumes) = state.volumes.get(&deployment.name) else {
-        return String::new();
-    };
+fn describe_per_node(target: &str, node: &NodeName) -> (String, String) {
+    let advice = format!(
+        "mount its disk again and restart Docker, or fill it from an archive with {import}, or \
+         start that replica without its data with {remove}",
+        import = Suggestion::new("jaco backup import")
+            .arg(target)
+            .literal("<file>")
+            .option("--node", node),
+        remove = Suggestion::new("jaco volume remove")
+            .arg(target)
+            .option("--node", node)
+    );
 
-    let keys: Vec<&str> = spec
-        .mounting(display_key(spec, volume))
-        .flat_map(|(name, service)| unnamed(volumes, name, service))
-        .collect();
-    if keys.is_empty() {
-        return String::new();
-    }
-    format!(
-        "; if {} is missing too, it then starts empty",
-        keys.join(" or ")
-    )
+    (format!("volume {target} is missing on {node}"), advice)
 }
 
 /// Returns true for a job that wrote to volumes on a node that has since been removed.
@@ -244,7 +228,7 @@ pub(crate) fn has_lost_output(
     has_removed_volumes(state, deployment, job) && !local_volumes(deployment, job).any(may_return)
 }
 
-/// Returns the Docker names of the named volumes that a replica has on its node's own disk.
+/// Returns the Docker names of the volumes that a replica has on its node's own disk.
 fn local_volumes<'a>(
     deployment: &'a Deployment,
     replica: &Replica,
@@ -266,12 +250,12 @@ pub(crate) fn has_driver(deployment: &Deployment, volume: &str) -> bool {
 }
 
 fn is_needed(deployment: &Deployment, volume: &str) -> bool {
-    let mut services = deployment.spec().services.iter();
+    let mut services = deployment.spec().services.values();
 
     !deployment.deleting && services.any(|service| is_mounted(deployment, service, volume))
 }
 
-/// Returns true for a named volume that no service mounts now, but that an apply, a rollback or an
+/// Returns true for a volume that no service mounts now, but that an apply, a rollback or an
 /// undelete would expect to have its data.
 pub(crate) fn is_dormant(state: &ClusterState, name: &DeploymentName, volume: &str) -> bool {
     let deployment = state
@@ -281,7 +265,6 @@ pub(crate) fn is_dormant(state: &ClusterState, name: &DeploymentName, volume: &s
         .or_else(|| state.deleted(name).ok());
 
     name.is_ordinary()
-        && !is_unnamed(volume)
         && deployment.is_none_or(|known| !is_needed(&known, volume) && !has_driver(&known, volume))
 }
 
@@ -289,7 +272,7 @@ pub(crate) fn is_dormant(state: &ClusterState, name: &DeploymentName, volume: &s
 pub(crate) fn is_only_copy(
     deployment: &Deployment,
     volume: &str,
-    holders: &BTreeMap<NodeName, u64>,
+    record: &Volume,
     node: &NodeName,
 ) -> bool {
     if !is_needed(deployment, volume) || has_driver(deployment, volume) {
@@ -301,8 +284,7 @@ pub(crate) fn is_only_copy(
         return users.all(|replica| replica.node == *node);
     }
 
-    let last_use = holders.get(node);
-    last_use.is_some() && last_use == holders.values().max()
+    record.home() == Some(node)
 }
 
 /// Returns true if a replica on `node` needs a volume that only this node can have.

@@ -1,7 +1,6 @@
 //! Answers the questions about the state that several features ask. Nothing here changes it.
 
 pub(crate) mod bind_kinds;
-pub mod bind_owners;
 pub(crate) mod canaries;
 pub(crate) mod claims;
 pub mod commit_log;
@@ -23,7 +22,6 @@ pub mod kept_data;
 pub mod lineage;
 pub(crate) mod lost_volumes;
 pub mod occupied_ports;
-pub mod per_node_losses;
 pub(crate) mod port_reach;
 pub mod previews;
 pub(crate) mod project_secrets;

@@ -1,21 +1,60 @@
-//! Finds the data that services write and that no backup includes.
+//! Finds the copies that a volume gets, and the data that has none.
+//!
+//! Without a key in `jaco.yaml`, a volume is backed up once there is a store, and has a standby
+//! copy once there is a second node. Neither needs another deploy.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use crate::cluster::volumes::unnamed;
-use crate::cluster::{ClusterState, written_binds};
+use crate::cluster::ClusterState;
 use crate::id::ServiceName;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceKind, ServiceSpec};
 use crate::manifest::storage::MountStorage;
+use crate::manifest::volume_policy::BackupPolicy;
 use crate::notice::Notice;
+
+impl ClusterState {
+    /// Returns the backups that a volume gets.
+    pub fn backup_policy<'a>(
+        &self,
+        spec: &'a DeploymentSpec,
+        key: &str,
+    ) -> Option<&'a BackupPolicy> {
+        let backup = spec.policy(key)?.backup.as_ref()?;
+
+        (!backup.is_implied || self.has_writable_store()).then_some(backup)
+    }
+
+    /// Returns the interval of the standby copy that a volume gets.
+    pub fn standby_interval(&self, spec: &DeploymentSpec, key: &str) -> Option<Duration> {
+        let policy = spec.policy(key)?;
+        let is_possible = || {
+            let mut users = spec.mounting(key);
+            self.nodes.len() > 1 && !users.any(|(_, service)| spec.splits_volumes(service))
+        };
+
+        policy
+            .standby
+            .filter(|_| !policy.is_standby_implied || is_possible())
+    }
+
+    /// Returns true if a volume is backed up before an update that may change it.
+    pub(crate) fn saves_before_update(&self, spec: &DeploymentSpec, key: &str) -> bool {
+        self.backup_policy(spec, key)
+            .is_some_and(|backup| backup.on_update.unwrap_or(self.has_writable_store()))
+    }
+
+    fn has_writable_store(&self) -> bool {
+        self.volume_copies.store.is_some() && !self.has_read_only_store()
+    }
+}
 
 /// The places on a node that copies do not include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DataPlace {
+    /// The volumes without a name of a service with several replicas.
     UnnamedVolume,
     HostPath,
-    /// Its path is that in the project.
-    WrittenBind,
 }
 
 /// A path in a service's containers whose contents stay on their node.
@@ -26,46 +65,33 @@ pub(crate) struct LocalData {
     pub(crate) path: String,
 }
 
-/// Returns the unnamed volumes that a service has had, its writable paths of the host and its
-/// written binds.
-pub(crate) fn local_data(
-    state: &ClusterState,
-    spec: &DeploymentSpec,
-    (name, service): (&ServiceName, &ServiceSpec),
-) -> BTreeSet<LocalData> {
+/// Returns the writable paths of the host of a service, and the volumes that each replica has of
+/// its own.
+pub(crate) fn local_data((name, service): (&ServiceName, &ServiceSpec)) -> BTreeSet<LocalData> {
     let data = |place, path: &str| LocalData {
         place,
         service: name.clone(),
         path: path.to_owned(),
     };
 
-    let held = state.volumes.get(&spec.name).into_iter();
-    let keys = held.flat_map(|volumes| unnamed(volumes, name, service));
-    let volumes =
-        keys.filter_map(|key| Some(data(DataPlace::UnnamedVolume, key.split_once(':')?.1)));
+    let volumes = service
+        .volume_mounts()
+        .filter(|mount| service.has_volume_per_replica(mount.key))
+        .map(|mount| data(DataPlace::UnnamedVolume, mount.target));
+    let paths = service
+        .container
+        .mounts
+        .iter()
+        .filter(|mount| !mount.read_only && matches!(mount.source, MountSource::Bind(_)))
+        .map(|mount| data(DataPlace::HostPath, &mount.target));
 
-    let mounts = service.container.mounts.iter();
-    let binds =
-        mounts.filter(|mount| !mount.read_only && matches!(mount.source, MountSource::Bind(_)));
-    let binds = binds.map(|mount| data(DataPlace::HostPath, &mount.target));
-
-    let written = state
-        .deployments
-        .get(&spec.name)
-        .into_iter()
-        .flat_map(|deployment| {
-            written_binds::of_service(state.volumes.get(&spec.name), deployment, (name, service))
-        })
-        .filter(|bind| bind.is_copy)
-        .map(|bind| data(DataPlace::WrittenBind, &bind.path));
-
-    volumes.chain(binds).chain(written).collect()
+    volumes.chain(paths).collect()
 }
 
-/// Data that is in no backup, although its deployment has backups.
+/// Data that has only one copy, or lacks the backups that its files ask for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnprotectedData {
-    /// The volume, as `<deployment>/<key>` or `<deployment>/<service>:<path>`.
+    /// The deployment, or the place as `<deployment>/<service>:<path>`.
     pub name: String,
     pub problem: String,
     pub advice: String,
@@ -81,150 +107,149 @@ impl UnprotectedData {
     }
 }
 
-/// Returns the data that the backups of a deployment omit, unless its files choose that. A volume
-/// that only an image declares is known once a container has had it.
+/// Returns the data of a deployment that a dead disk would take, unless its files choose that.
 pub fn unprotected(state: &ClusterState, spec: &DeploymentSpec) -> Vec<UnprotectedData> {
-    if !asks_for_backups(state, spec) {
-        return Vec::new();
-    }
+    let mut all = Vec::from_iter(without_store(state, spec));
+    all.extend(left_out(spec));
+    all
+}
 
+/// Returns the data of a deployment that no backup can include, unless its files ask for none.
+pub fn left_out(spec: &DeploymentSpec) -> Vec<UnprotectedData> {
     let deployment = &spec.name;
-    let named = spec.volumes.iter().filter(|(key, volume)| {
-        volume.is_plain() && !spec.policies.contains_key(*key) && is_written(spec, key)
-    });
-    let named = named.map(|(key, _)| UnprotectedData {
-        name: format!("{deployment}/{key}"),
-        problem: format!("volume {deployment}/{key} is in no backup"),
-        advice: "give it a `backup` in jaco.yaml, or set its `backup: off`".to_owned(),
-    });
-
     let services = spec
         .services
         .iter()
-        .filter(|(_, service)| service.kind == ServiceKind::Service);
-    let local = services
-        .flat_map(|service| kept_local_data(state, spec, service))
+        .filter(|_| spec.default_policy.backup.is_some());
+
+    let uncopied = services
+        .flat_map(|service| uncopied(spec, service))
         .map(|data| {
             let name = format!("{deployment}/{}:{}", data.service, data.path);
             let what = match data.place {
-                DataPlace::UnnamedVolume => "a volume without a name",
-                DataPlace::HostPath => "a path of the host",
-                DataPlace::WrittenBind => "a bind with writes",
-            };
-            let advice = if data.place == DataPlace::WrittenBind {
-                written_binds::advice(&data.path)
-            } else {
-                format!(
-                    "move its data to a named volume, or list {} as `disposable` in jaco.yaml",
-                    data.path
-                )
+                DataPlace::UnnamedVolume => "each replica has its own volume there",
+                DataPlace::HostPath => {
+                    "it is a path of the host or a volume that JACO does not manage"
+                }
             };
 
             UnprotectedData {
-                problem: format!("{name} is {what}, and is in no backup"),
-                advice,
+                problem: format!("{name} has only one copy, and is in no backup: {what}"),
+                advice: format!(
+                    "move its data to a named volume, or list {} as `disposable` in jaco.yaml",
+                    data.path
+                ),
                 name,
             }
         });
-
-    let unstored = store_obstacle(state).map(|(reason, advice)| UnprotectedData {
-        name: deployment.to_string(),
-        problem: format!("no volume of {deployment} is backed up, because {reason}"),
-        advice: advice.to_owned(),
-    });
-
-    unstored.into_iter().chain(named).chain(local).collect()
+    uncopied.collect()
 }
 
-/// Returns true if the files have a `backup`. That of the deployment leaves no policy in the spec
-/// if no volume can be copied.
-fn asks_for_backups(state: &ClusterState, spec: &DeploymentSpec) -> bool {
-    if !spec.policies.is_empty() {
-        return spec.policies.values().any(|policy| policy.backup.is_some());
-    }
+/// Returns the volumes that only a store would protect, or whose `backup` needs one.
+fn without_store(state: &ClusterState, spec: &DeploymentSpec) -> Option<UnprotectedData> {
+    let (reason, advice) = match state.volume_copies.store {
+        None => ("there is no store", "set one with `jaco backup store`"),
+        Some(_) if state.store.is_read_only => (
+            "the store is read-only",
+            "after your restores, set a writable one with `jaco backup store`",
+        ),
+        Some(_) => return None,
+    };
 
-    // Most deployments have no such data, and are spared the parser.
-    spec.services
-        .iter()
-        .any(|service| !local_data(state, spec, service).is_empty())
-        && state
-            .deployments
-            .get(&spec.name)
-            .is_some_and(|running| running.revision().bundle.has_general_backup())
-}
-
-/// Returns the reason why no backup can be stored, and the advice.
-fn store_obstacle(state: &ClusterState) -> Option<(&'static str, &'static str)> {
-    if state.volume_copies.store.is_none() {
-        return Some(("there is no store", "set one with `jaco backup store`"));
-    }
-
-    state.store.is_read_only.then_some((
-        "the store is read-only",
-        "after your restores, set a writable one with `jaco backup store`",
-    ))
-}
-
-fn is_written(spec: &DeploymentSpec, key: &str) -> bool {
-    let mut mounts = spec
-        .mounting(key)
-        .flat_map(|(_, service)| &service.container.mounts);
-    mounts.any(|mount| {
-        let is_volume = matches!(&mount.source, MountSource::Volume { key: own, .. } if own == key);
-        is_volume && !mount.read_only
-    })
-}
-
-/// Returns the local data of a service that is worth keeping, including declared unnamed volumes
-/// that do not exist yet.
-fn kept_local_data(
-    state: &ClusterState,
-    spec: &DeploymentSpec,
-    (name, service): (&ServiceName, &ServiceSpec),
-) -> BTreeSet<LocalData> {
-    let mut all = local_data(state, spec, (name, service));
-
-    for mount in &service.container.mounts {
-        match &mount.source {
-            MountSource::Anonymous => drop(all.insert(LocalData {
-                place: DataPlace::UnnamedVolume,
-                service: name.clone(),
-                path: mount.target.clone(),
-            })),
-            MountSource::Bind(_)
-                if !matches!(spec.storage(service, mount), MountStorage::HostData(_)) =>
-            {
-                all.retain(|data| data.path != mount.target);
+    let deployment = &spec.name;
+    let mut single = Vec::new();
+    for key in spec.volumes.keys().filter(|key| is_written(spec, key)) {
+        match spec.policy(key).and_then(|policy| policy.backup.as_ref()) {
+            Some(backup) if !backup.is_implied => {
+                return Some(UnprotectedData {
+                    name: deployment.to_string(),
+                    problem: format!("no volume of {deployment} is backed up, because {reason}"),
+                    advice: advice.to_owned(),
+                });
             }
+            Some(_) if state.standby_interval(spec, key).is_none() => single.push(key.as_str()),
             _ => {}
         }
     }
 
-    all.retain(|data| service.keeps(&data.path));
+    (!single.is_empty()).then(|| UnprotectedData {
+        name: deployment.to_string(),
+        problem: format!(
+            "{deployment} has only one copy of {:.300}, because {reason}",
+            single.join(", ")
+        ),
+        advice: format!("{advice}, or write `backup: off` in jaco.yaml"),
+    })
+}
+
+fn is_written(spec: &DeploymentSpec, key: &str) -> bool {
+    spec.services.values().any(|service| {
+        let mut mounts = service.volume_mounts();
+        mounts.any(|mount| {
+            mount.key == key && !mount.read_only && !service.has_volume_per_replica(key)
+        })
+    })
+}
+
+/// Returns the data of a service that is worth keeping, and that no copy can include.
+fn uncopied(
+    spec: &DeploymentSpec,
+    (name, service): (&ServiceName, &ServiceSpec),
+) -> BTreeSet<LocalData> {
+    let mut all = local_data((name, service));
+    all.retain(|data| data.place == DataPlace::UnnamedVolume);
+
+    let on_host = service.container.mounts.iter().filter(|mount| {
+        let has_driver = || {
+            let volume = service
+                .volume_of(mount)
+                .and_then(|key| spec.volumes.get(key));
+            volume.is_some_and(|volume| !volume.is_plain())
+        };
+
+        !mount.read_only
+            && match spec.storage(service, mount) {
+                MountStorage::HostData(_) => true,
+                MountStorage::Volume => has_driver(),
+                _ => false,
+            }
+    });
+    all.extend(on_host.map(|mount| LocalData {
+        place: DataPlace::HostPath,
+        service: name.clone(),
+        path: mount.target.clone(),
+    }));
+
+    all.retain(|data| service.kind == ServiceKind::Service && service.keeps(&data.path));
     all
 }
 
-/// Returns a path at which a service keeps data that no snapshot can include.
-pub(crate) fn uncopied_path(
+/// Returns a path at which a service keeps data that is in no snapshot before an update.
+pub(crate) fn unsaved_path(
     state: &ClusterState,
     spec: &DeploymentSpec,
     name: &ServiceName,
 ) -> Option<String> {
-    let service = spec.services.get_key_value(name)?;
+    let (name, service) = spec.services.get_key_value(name)?;
 
-    // A program that rewrites its configuration must not make its next update fail.
-    kept_local_data(state, spec, service)
-        .into_iter()
-        .find(|data| data.place != DataPlace::WrittenBind)
-        .map(|data| data.path)
+    // A bind of `./nginx.conf` without `:ro` must not stop the updates of its image.
+    let unsaved = service.volume_mounts().find(|mount| {
+        !mount.read_only
+            && service.keeps(mount.target)
+            && !spec.has_project_files(mount.key)
+            && !state.saves_before_update(spec, mount.key)
+    });
+    unsaved
+        .map(|mount| mount.target.to_owned())
+        .or_else(|| Some(uncopied(spec, (name, service)).pop_first()?.path))
 }
 
 /// Returns a notice if `promote_after` can take a healthy service down, as in a cluster of two.
 pub fn fragile_lease(state: &ClusterState, spec: &DeploymentSpec) -> Option<Notice> {
-    let (key, _) = spec
-        .policies
-        .iter()
-        .find(|(_, policy)| policy.promote_after.is_some())?;
+    let key = spec.volumes.keys().find(|key| {
+        spec.policy(key)
+            .is_some_and(|policy| policy.promote_after.is_some())
+    })?;
 
     (state.nodes.len() == 2).then(|| Notice::LeaseOnTwoNodes {
         key: key.to_string(),

@@ -3,8 +3,8 @@
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::{VolumeId, split_sibling, unnamed_key};
-use crate::cluster::written_binds;
+use crate::cluster::volumes::{VolumeId, split_sibling};
+
 use crate::id::ReplicaId;
 use crate::manifest::managed_volumes::of_service;
 
@@ -14,7 +14,8 @@ pub fn volume_users<'a>(state: &'a ClusterState, id: &'a VolumeId) -> Vec<&'a Re
         return Vec::new();
     };
 
-    let (volume, origin) = split_sibling(&id.volume);
+    let (_, origin) = split_sibling(&id.volume);
+    let volume = &id.recorded(state).volume;
 
     let here = deployment.replicas.values().filter(|replica| {
         replica.node == id.node
@@ -51,18 +52,16 @@ pub fn external_users<'a>(state: &'a ClusterState, id: &VolumeId) -> Vec<&'a Rep
 
 /// Returns true if a replica mounts a volume.
 pub(crate) fn mounts_volume(deployment: &Deployment, replica: &Replica, volume: &str) -> bool {
-    let revision = deployment.revisions.get(&replica.revision);
-    let service = deployment.service_of(replica);
-    revision.zip(service).is_some_and(|(revision, service)| {
-        of_service(&revision.spec, service).any(|name| name == volume)
-            || unnamed_keys(replica).any(|key| key == volume)
-            || written_binds::of_replica(deployment, replica)
-                .values()
-                .any(|path| written_binds::is_volume_of(deployment, replica.revision, path, volume))
-    })
+    mounted_volumes(deployment, replica).any(|name| name == volume)
 }
 
-pub(crate) fn unnamed_keys(replica: &Replica) -> impl Iterator<Item = String> {
-    let paths = replica.observed.volumes.iter();
-    paths.map(|path| unnamed_key(&replica.service, path))
+/// Returns the Docker names of the volumes that JACO manages for a replica.
+pub(crate) fn mounted_volumes<'a>(
+    deployment: &'a Deployment,
+    replica: &Replica,
+) -> impl Iterator<Item = &'a str> + use<'a> {
+    let revision = deployment.revisions.get(&replica.revision);
+    let service = revision.zip(deployment.service_of(replica)).into_iter();
+
+    service.flat_map(|(revision, service)| of_service(&revision.spec, service))
 }

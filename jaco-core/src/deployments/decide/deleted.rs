@@ -4,11 +4,10 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use crate::cluster::deleted::DeletionRecord;
-use crate::cluster::deployment::{Deployment, Phase};
-use crate::cluster::queries::deleted::unnamed_volumes;
+use crate::cluster::deployment::Deployment;
+
 use crate::cluster::state::ClusterState;
 use crate::id::DeploymentName;
-use crate::volumes::decide::records::retire_replica;
 
 /// Maximum number of deleted deployments that are kept. The oldest goes first.
 const MAX_DELETED: usize = 64;
@@ -39,7 +38,7 @@ pub(super) fn keep(state: &mut ClusterState, mut deployment: Deployment) {
     let name = deployment.name.clone();
     let record = DeletionRecord {
         at: state.clock,
-        unnamed_volumes: unnamed_volumes(state, &deployment),
+
         deployment: Arc::new(deployment),
     };
     state.deleted.insert(name, record);
@@ -80,23 +79,5 @@ pub(super) fn start_over(state: &mut ClusterState, name: &DeploymentName) {
         let deployment = Arc::make_mut(&mut state.deployments[name]);
         deployment.maintenance = None;
         deployment.ran_whole = None;
-    }
-}
-
-/// Stops the replicas that may have unnamed volumes, before a revision interrupts a deletion. Their
-/// nodes discard those volumes, so whatever the replicas wrote from now on would be lost.
-pub(super) fn retire_unnamed_users(state: &mut ClusterState, name: &DeploymentName) {
-    let deleting = state.deployments.get(name).filter(|found| found.deleting);
-    let Some(deployment) = deleting.cloned() else {
-        return;
-    };
-
-    for replica in deployment.replicas.values() {
-        let observed = &replica.observed;
-        let may_have_volume = !observed.volumes.is_empty() || observed.container_id.is_none();
-
-        if replica.phase == Phase::Active && may_have_volume {
-            retire_replica(state, replica);
-        }
     }
 }

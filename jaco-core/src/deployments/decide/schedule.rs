@@ -291,7 +291,7 @@ fn finish(state: &mut ClusterState, name: &DeploymentName) {
     {
         deleted::keep(state, Arc::unwrap_or_clone(deployment));
         release_unused_subnets(state, name);
-        volumes::forget_unnamed(state, name);
+
         if name.is_preview() {
             previews::forget_volumes(state, name);
         }

@@ -8,6 +8,7 @@ use crate::cluster::deployment::Deployment;
 use crate::id::ServiceName;
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, Mount, MountSource, ServiceSpec};
+use crate::volumes::bind_layout::is_freed;
 
 /// A service of the running release, and its successor.
 struct ServiceChange<'a> {
@@ -77,7 +78,13 @@ impl ServiceChange<'_> {
             // A service that only reads a volume may stop doing so, but must not read an empty one.
             match named_volumes(self.spec, new).find(|(other, _)| other.target == mount.target) {
                 Some((_, other)) => other != volume && (!mount.read_only || !exists(other)),
-                None => !mount.read_only,
+                None => {
+                    !mount.read_only
+                        && !self
+                            .old
+                            .volume_of(mount)
+                            .is_some_and(|key| is_freed(Some(self.running.spec()), self.spec, key))
+                }
             }
         };
 
@@ -131,10 +138,12 @@ impl ServiceChange<'_> {
     /// Returns the new writable mounts inside a volume, which hide the files below them.
     fn hidden_files(&self) -> Vec<Loss> {
         let hidden = |mount: &Mount| {
-            let (_, volume) = named_volumes(self.running.spec(), self.old).find(|(outer, _)| {
-                let folder = format!("{}/", outer.target.trim_end_matches('/'));
-                mount.target.starts_with(&folder)
-            })?;
+            let (_, volume) = named_volumes(self.running.spec(), self.old)
+                .filter(|(outer, _)| !matches!(outer.source, MountSource::Files(_)))
+                .find(|(outer, _)| {
+                    let folder = format!("{}/", outer.target.trim_end_matches('/'));
+                    mount.target.starts_with(&folder)
+                })?;
             Some(self.data(&mount.target, LostPlace::HiddenIn(volume.into())))
         };
 
@@ -188,15 +197,17 @@ fn mount_at<'a>(service: &'a ServiceSpec, target: &str) -> Option<&'a Mount> {
     mounts.find(|mount| mount.target == target)
 }
 
-/// Returns each mount of a named volume, with the volume's Docker name.
+/// Returns each mount of a named volume or of a bind that is data, with the volume's Docker name.
 fn named_volumes<'a>(
     spec: &'a DeploymentSpec,
     service: &'a ServiceSpec,
 ) -> impl Iterator<Item = (&'a Mount, &'a str)> {
     let mounts = service.container.mounts.iter();
 
-    mounts.filter_map(|mount| match &mount.source {
-        MountSource::Volume { key, .. } => Some((mount, &*spec.volumes.get(key)?.engine_name)),
-        _ => None,
+    mounts.filter_map(|mount| {
+        Some((
+            mount,
+            &*spec.volumes.get(service.volume_of(mount)?)?.engine_name,
+        ))
     })
 }

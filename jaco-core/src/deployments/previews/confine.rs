@@ -14,6 +14,7 @@ use crate::manifest::host_access::{Allowed, HostAccessDemand, demands};
 use crate::manifest::spec::{
     DeploymentSpec, Mount, MountSource, NetworkMode, Placement, Resources, ServiceSpec,
 };
+use crate::manifest::volume_policy::VolumePolicy;
 use crate::notice::Notice;
 
 const MAX_SERVICES: usize = 64;
@@ -141,6 +142,7 @@ pub(super) fn mistakes(
 /// Rewrites the services and networks. Without a policy, they keep their own limits of memory.
 pub(super) fn services(spec: &mut DeploymentSpec, policy: Option<&PreviewPolicy>) {
     spec.policies.clear();
+    spec.default_policy = VolumePolicy::default();
     for (name, mut network) in take(&mut spec.networks) {
         network.shared = None;
         spec.networks.insert(private(name.as_str()), network);
@@ -170,9 +172,9 @@ pub(super) fn services(spec: &mut DeploymentSpec, policy: Option<&PreviewPolicy>
         limit_resources(service, policy.map(|policy| policy.memory));
 
         service.group = None;
-        service.shares_volumes = false;
+
         service.backup_timeouts.clear();
-        service.backup_on_update = false;
+
         service.rollout = RolloutSettings::default();
         service.image_update = None;
         service.host_ports.clear();

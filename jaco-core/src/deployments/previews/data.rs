@@ -7,6 +7,7 @@ use crate::cluster::volume_copies::{CopyKind, CopyStep, Transfer, VolumeSnapshot
 use crate::cluster::{self, ClusterState};
 use crate::error::Error;
 use crate::id::DeploymentKind;
+use crate::manifest::data_volumes::split_unnamed;
 use crate::manifest::extras::PreviewPolicy;
 use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
 use crate::notice::Notice;
@@ -18,8 +19,15 @@ const INSTANCE_MARK: &str = ".preview-";
 
 /// Replaces every volume with a new, local one, whatever name or driver the files ask for.
 pub(super) fn rename_volumes(spec: &mut DeploymentSpec, instance: u64) {
-    for (key, volume) in &mut spec.volumes {
-        *volume = VolumeSpec::of(spec.name.as_str(), key);
+    for (key, volume) in spec
+        .volumes
+        .iter_mut()
+        .filter(|(key, _)| split_unnamed(key).is_none())
+    {
+        *volume = VolumeSpec {
+            is_file: volume.is_file,
+            ..VolumeSpec::of(spec.name.as_str(), key)
+        };
         volume.engine_name += &format!("{INSTANCE_MARK}{instance}");
     }
 }
@@ -39,7 +47,12 @@ pub(super) fn transfers(
     };
 
     let mut snapshots = BTreeMap::new();
-    for (key, volume) in &spec.volumes {
+    // A bind with files gets those of the new commit.
+    for (key, volume) in spec
+        .volumes
+        .iter()
+        .filter(|(key, _)| !spec.has_project_files(key))
+    {
         if let Some(data) = policy.and_then(|policy| policy.data.get(key)) {
             data.check_scrub(parent, key)?;
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::confine::is_unchanged;
+use crate::manifest::data_volumes::split_unnamed;
 use crate::manifest::spec::{DeploymentSpec, MountSource, RestartCondition, ServiceKind};
 use crate::notice::Notice;
 
@@ -13,6 +14,7 @@ pub(super) fn renamed_volumes(spec: &DeploymentSpec, parent: &DeploymentSpec) ->
     let renamed = spec
         .volumes
         .iter()
+        .filter(|(key, _)| !spec.has_project_files(key) && split_unnamed(key).is_none())
         .filter(|(key, new)| match parent.volumes.get(*key) {
             Some(old) => old.engine_name != new.engine_name,
             None if successors.contains(key.as_str()) => true,
@@ -62,7 +64,7 @@ pub(super) fn notices(spec: &DeploymentSpec, parent: &DeploymentSpec) -> Vec<Not
     let new_volumes = spec
         .volumes
         .keys()
-        .filter(|key| !parent.volumes.contains_key(*key))
+        .filter(|key| !parent.volumes.contains_key(*key) && !spec.has_project_files(key))
         .map(|key| Notice::RehearsalVolumeEmpty {
             key: key.to_string(),
         });

@@ -244,8 +244,7 @@ fn losses(running: &DeploymentSpec, restored: &DeploymentSpec) -> Vec<Notice> {
         .collect();
 
     let has_backups = |spec: &DeploymentSpec, key: &str| {
-        spec.policies
-            .get(key)
+        spec.policy(key)
             .is_some_and(|policy| policy.backup.is_some())
     };
     for key in restored

@@ -139,8 +139,8 @@ fn check_copied_volumes(
     }
 
     let has_standby = |key: &&str| {
-        let policy = spec.policies.get(*key);
-        policy.is_some_and(|policy| policy.standby.is_some())
+        let policy = spec.policy(key);
+        policy.is_some_and(|policy| policy.standby.is_some() && !policy.is_standby_implied)
     };
     let Some(key) = service.volume_keys().find(has_standby) else {
         return Ok(());
@@ -155,11 +155,11 @@ fn check_copied_volumes(
 
 /// Rejects `backup.on_update` without a store, since every migration would fail.
 fn check_store(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
-    if spec
-        .services
-        .values()
-        .any(|service| service.backup_on_update)
-    {
+    let mut backups = spec
+        .volumes
+        .keys()
+        .filter_map(|key| spec.policy(key)?.backup.as_ref());
+    if backups.any(|backup| backup.on_update == Some(true)) {
         state.volume_copies.require_store()?;
     }
 

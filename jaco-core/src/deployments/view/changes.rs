@@ -165,8 +165,9 @@ fn routes(spec: &DeploymentSpec) -> ItemsByName {
 }
 
 fn policies(spec: &DeploymentSpec) -> ItemsByName {
-    let policies = spec.policies.iter();
-    (policies.map(|(key, policy)| (key.clone(), fields(policy)))).collect()
+    let keys = spec.volumes.keys();
+    keys.filter_map(|key| Some((key.clone(), fields(spec.policy(key)?))))
+        .collect()
 }
 
 fn ports(spec: &DeploymentSpec) -> ItemsByName {

@@ -3,7 +3,6 @@
 //! Every volume and every path of a host ends up as lost. A service therefore waits until its data
 //! has been restored, or an operator has accepted the loss.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::cluster;
@@ -11,6 +10,7 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
 use crate::cluster::store_record::StoreRecord;
 use crate::cluster::volume_copies::CopyRecord;
+use crate::cluster::volumes::{Instance, InstanceState, VolumeLoss};
 use crate::deployments::decide::{deploy, previews};
 use crate::error::Error;
 use crate::id::{DeploymentKind, DeploymentName, Identity, NodeName};
@@ -36,7 +36,7 @@ pub(crate) fn detach(state: &mut ClusterState) -> Result<(), Error> {
 
     cluster::queries::dns_zones::pause_after_restore(state);
     lose_volumes(state);
-    lose_host_data(state);
+
     state.logins.clear();
     state.floating.clear();
     state.image_gaps.clear();
@@ -61,42 +61,37 @@ fn former(node: &NodeName) -> NodeName {
 }
 
 fn lose_volumes(state: &mut ClusterState) {
-    for (name, mut record) in state.generations.clone() {
-        record.outdated.clear();
-        record.adopted.clear();
-        record.marked.clear();
-        state.generations.insert(name, record);
-    }
-
     for (name, records) in std::mem::take(&mut state.volume_copies).records {
         for (volume, old) in records {
             change(state, &name, &volume, |record| {
                 *record = CopyRecord {
                     backup: old.backup,
                     tested: old.tested,
-                    lost_with: old.lost_with.as_ref().map(former),
+
                     ..CopyRecord::default()
                 };
             });
         }
     }
 
-    for (name, volumes) in std::mem::take(&mut state.volumes) {
-        for (volume, holders) in volumes {
-            let last = holders.iter().max_by_key(|(_, last_use)| **last_use);
-            change(state, &name, &volume, |record| {
-                record.lost_with = last.map(|(node, _)| former(node));
-            });
-        }
-    }
-}
+    for (name, mut volumes) in state.volumes.clone() {
+        volumes.retain(|_, volume| {
+            let lost = volume.loss().map(|(node, _)| node);
+            let homes = match volume.home().or(lost) {
+                Some(home) if volume.is_managed() => vec![former(home)],
+                _ if volume.is_managed() => return false,
+                _ => volume.instances.keys().map(former).collect(),
+            };
 
-fn lose_host_data(state: &mut ClusterState) {
-    for (name, mut record) in state.host_data.clone() {
-        for nodes in record.places.values_mut() {
-            *nodes = BTreeMap::from_iter(nodes.keys().map(|node| (former(node), 0)));
-        }
-        state.host_data.insert(name, record);
+            let instance = Instance {
+                state: InstanceState::Lost(VolumeLoss::NodeRemoved),
+                last_used: 0,
+            };
+            volume.instances = homes.into_iter().map(|home| (home, instance)).collect();
+            (volume.history.adopted, volume.history.marked_by) = (None, None);
+            true
+        });
+        state.volumes.insert(name, volumes);
     }
 }
 

@@ -44,7 +44,9 @@ pub(crate) fn import(
 
 /// Fails if a restore could replace anything that runs or holds data.
 pub(crate) fn require_unused(state: &ClusterState) -> Result<(), Error> {
-    if state.deployments.is_empty() && state.subnets.is_empty() && state.volumes.is_empty() {
+    let mut volumes = state.volumes.values().flatten();
+    let has_data = volumes.any(|(_, volume)| volume.is_managed() && volume.home().is_some());
+    if state.deployments.is_empty() && state.subnets.is_empty() && !has_data {
         return Ok(());
     }
 
@@ -72,6 +74,7 @@ fn merge(state: &mut ClusterState, saved: ClusterState) {
 
     state.deployments = saved.deployments;
     state.subnets = saved.subnets;
+    state.volumes = saved.volumes;
     state.volume_copies = saved.volume_copies;
     state.epoch = saved.epoch;
     state.store = saved.store;
@@ -85,9 +88,7 @@ fn merge(state: &mut ClusterState, saved: ClusterState) {
     state.commits.extend(saved.commits);
     state.build_outputs.extend(saved.build_outputs);
     state.lineage.extend(saved.lineage);
-    state.generations.extend(saved.generations);
-    state.host_data.extend(saved.host_data);
-    state.bind_owners.extend(saved.bind_owners);
+
     state.dns_zones.extend(saved.dns_zones);
     state.certs.extend(saved.certs);
     state.acme_accounts.extend(saved.acme_accounts);

@@ -11,11 +11,12 @@ use crate::cluster::addresses::Pool;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, ClusterInit, NewNode, Outcome};
 use crate::cluster::deployment::Replica;
-use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::mesh_pool::MeshPool;
 use crate::cluster::node::{Drain, Isolation, Node, NodeCondition, NodeReport};
 use crate::cluster::public_addresses;
+use crate::cluster::queries::host_data;
 use crate::cluster::queries::kept_data::keeps_data;
+use crate::cluster::queries::lost_volumes::has_driver;
 use crate::cluster::queries::volume_users::volume_users;
 use crate::cluster::state::{Cluster, ClusterState, DEFAULT_AUDIT_RETENTION, STATE_FORMAT};
 use crate::cluster::token::{BOOTSTRAP, OperatorToken};
@@ -28,8 +29,8 @@ use crate::members::keys::Keys;
 use crate::members::voter_label;
 use crate::network::decide::addresses;
 use crate::release::Version;
+use crate::volumes::decide::losses;
 use crate::volumes::decide::records::{forget_replica, update_node};
-use crate::volumes::decide::volumes;
 
 pub(crate) fn init(state: &mut ClusterState, identity: &Identity, init: &ClusterInit) -> Applied {
     if state.cluster.is_some() {
@@ -345,8 +346,9 @@ pub(crate) fn remove(
         return Err(Error::new(ErrorCode::NodeHostsPinnedReplicas, message)
             .with("replicas", pinned.join(", ")));
     }
-    crate::volumes::decide::lost_volumes::record(state, name);
-    remove_member(state, &node);
+
+    let lost = losses::only_on(state, name);
+    remove_member(state, &node, &lost);
     record(
         state,
         identity,
@@ -365,13 +367,13 @@ pub(crate) fn remove(
 }
 
 /// Removes a node and its replicas, and revokes its certificate.
-fn remove_member(state: &mut ClusterState, node: &Node) {
+fn remove_member(state: &mut ClusterState, node: &Node, lost: &[VolumeId]) {
     for replica in unfinished(state, &node.name) {
         forget_replica(state, &replica.deployment, &replica.id);
     }
     state.nodes.remove(&node.name);
     crate::volumes::decide::volume_copies::before_node_removal(state, node);
-    volumes::forget_node(state, &node.name);
+    losses::after_removal(state, &node.name, lost);
     state
         .revoked_serials
         .insert(node.serial.clone(), state.clock);
@@ -386,14 +388,27 @@ pub(crate) fn replace_all(state: &mut ClusterState, node: &NewNode) -> Result<u6
     let before = state.clone();
     let former: Vec<Arc<Node>> = state.nodes.values().cloned().collect();
     for node in &former {
-        remove_member(state, node);
+        // No volume may start empty, so each is lost with the node that used it last.
+        let lost = before.volumes.keys().flat_map(|name| {
+            let volumes = before.managed_volumes(name);
+            volumes
+                .filter(|(volume, record)| {
+                    record.home() == Some(&node.name)
+                        && !before
+                            .deployments
+                            .get(name)
+                            .is_some_and(|user| has_driver(user, volume))
+                })
+                .map(|(volume, _)| VolumeId::new(name, volume, &node.name))
+        });
+        remove_member(state, node, &Vec::from_iter(lost));
     }
     let cluster = state.cluster.as_ref();
     let pool = cluster
         .ok_or_else(|| Error::internal("replicated state has no cluster"))?
         .mesh_pool;
     let member = admit(state, node, pool)?;
-    crate::volumes::decide::lost_volumes::expect_on(state, &before, &node.name);
+    losses::expect_on(state, &before, &node.name);
 
     let (local, kind) = (Identity::new("local"), EventType::RestoreCompleted);
     let names: Vec<&str> = former.iter().map(|node| node.name.as_str()).collect();
@@ -433,31 +448,34 @@ fn service_of<'a>(state: &'a ClusterState, replica: &Replica) -> Option<&'a Serv
 
 /// Protects the data of deleted or scaled-down services, and the standby copies of lost volumes.
 fn check_volumes(state: &ClusterState, node: &NodeName) -> Result<(), Error> {
-    let all = state.volumes.iter();
-    let all = all.flat_map(|(deployment, volumes)| volumes.iter().map(move |it| (deployment, it)));
-    let latest_here = all.filter(|(deployment, (volume, nodes))| {
-        let latest = nodes.iter().max_by_key(|(_, index)| **index);
-        let is_used = |node: &NodeName| {
-            let id = VolumeId {
-                deployment: (*deployment).clone(),
-                volume: (*volume).clone(),
-                node: node.clone(),
-            };
-            !volume_users(state, &id).is_empty()
-        };
-        latest.is_some_and(|(holder, _)| holder == node) && !nodes.keys().any(is_used)
-    });
-    let target = |deployment: &DeploymentName, engine_name: &str| {
-        let name = engine_name.strip_prefix(&format!("jaco_{deployment}_"));
-        format!("{deployment}/{}", name.unwrap_or(engine_name))
+    let target = |deployment: &DeploymentName, name: &str| {
+        let key = state
+            .volume(deployment, name)
+            .map_or(name, |volume| &volume.key);
+        format!(
+            "{deployment}/{}",
+            key.strip_prefix(&format!("jaco_{deployment}_"))
+                .unwrap_or(key)
+        )
     };
-    let names = latest_here.map(|(deployment, (volume, _))| target(deployment, volume));
-    let mut names: Vec<String> = names.collect();
+    let mut names = Vec::new();
+
+    for deployment in state.volumes.keys() {
+        for (name, volume) in state.managed_volumes(deployment) {
+            let is_used =
+                |holder| !volume_users(state, &VolumeId::new(deployment, name, holder)).is_empty();
+            if volume.home() == Some(node) && !volume.holders().any(|(holder, _)| is_used(holder)) {
+                names.push(target(deployment, name));
+            }
+        }
+    }
 
     for (deployment, records) in &state.volume_copies.records {
         for (volume, record) in records {
             let copy = record.standby.as_ref().filter(|copy| copy.node == *node);
-            if copy.is_some_and(|copy| record.lost_with.is_some() || state.is_lost(&copy.from)) {
+            if copy.is_some_and(|copy| {
+                state.loss(deployment, volume).is_some() || state.is_lost(&copy.from)
+            }) {
                 names.push(format!("{} (its standby copy)", target(deployment, volume)));
             }
         }
@@ -465,16 +483,16 @@ fn check_volumes(state: &ClusterState, node: &NodeName) -> Result<(), Error> {
 
     for (name, deployment) in &state.deployments {
         let spec = deployment.spec();
-        let record = HostDataRecord::of(state, name);
+
         let idle = spec
             .services
             .values()
             .filter(|service| service.replicas == 0);
 
-        let homes = idle.flat_map(|service| record.homes(spec, service));
+        let homes = idle.flat_map(|service| host_data::homes(state, spec, service));
         names.extend(
             homes
-                .filter(|(_, home)| home == node)
+                .filter(|(_, home)| *home == node)
                 .map(|(path, _)| format!("{name}/{path}")),
         );
     }

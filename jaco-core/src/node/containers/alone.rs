@@ -71,7 +71,7 @@ fn has_data_elsewhere(
     service: &ServiceSpec,
 ) -> bool {
     let spec = wanted.deployment.spec_of(&wanted.replica);
-    let policies = &wanted.deployment.spec().policies;
+    let current = wanted.deployment.spec();
 
     let has_copy = service.volume_keys().any(|key| {
         let is_moving = spec.volumes.get(key).is_some_and(|volume| {
@@ -81,9 +81,8 @@ fn has_data_elsewhere(
                 .is_some()
         });
         is_moving
-            || policies
-                .get(key)
-                .is_some_and(|policy| policy.standby.is_some() || policy.backup.is_some())
+            || state.standby_interval(current, key).is_some()
+            || state.nodes.len() > 1 && state.backup_policy(current, key).is_some()
     });
     let is_remote = service
         .container

@@ -1,51 +1,39 @@
-//! The copies of relative binds on a node, each of which becomes data at its first write.
+//! The Docker volumes into which a node puts the project's files of relative binds.
 //!
-//! Every version of a bind's files gets a volume, which the containers of that version share. The
-//! invariant is that **a copy is removed only after it has been found equal to the project's files,
-//! with no container left on it**.
+//! A bind that a container can write is data from its first start. Its volume gets the project's
+//! files once, and later edits are merged into it file by file. For example, Mosquitto mounts
+//! `./config` and adds a user to `passwd`. An edit of `mosquitto.conf` arrives with the next deploy,
+//! and an edit of `passwd` is refused.
 //!
-//! For example, Mosquitto mounts `./config`, and is free to run anywhere. Then it adds a user. The
-//! next check finds the change, and the node reports it. From then on the service stays here, its
-//! next version gets the same volume, and edits of the project are merged into it file by file.
+//! A read-only bind needs a volume only for the owners of its files, or for other mounts inside it.
+//! Each version of its files gets one, which is removed with its last container.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::DesiredReplica;
-use super::bind_seed::{BindSeed, OwnerNeed, access, hashes};
-use super::labels::{BIND_LABEL, VOLUME_LABEL};
-use super::owner_changes::OwnerChanges;
-use crate::cluster::engine::{ContainerRequest, LocalVolume, RuntimeError, VolumeEntry};
+use super::bind_seed::{BindSeed, OwnerNeed, access, hashes, hashes_in};
+use super::labels::VOLUME_LABEL;
+use crate::cluster::engine::{ContainerRequest, EntryBody, LocalVolume, RuntimeError, VolumeEntry};
 use crate::cluster::state::ClusterState;
-use crate::cluster::written_binds::{self, data_volume_name, volume_name};
+use crate::cluster::volumes::InstanceState;
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::bind_facts::{FileAccess, FileOwners};
+use crate::manifest::data_volumes::hashed_name;
 use crate::manifest::spec::VolumeSpec;
 use crate::shell::Suggestion;
 use crate::time::Timestamp;
 use crate::volumes::OwnedVolume;
-use crate::volumes::bind_layout::below;
 
-/// Maximum size of the archive of a copy without writes, such as a single file of 16 MiB.
+/// Maximum size of the archive of the files that a merge compares, such as one of 16 MiB.
 pub const MAX_COPY_BYTES: usize = 24 << 20;
 
-/// The interval at which a worker looks at the metadata of the copies. A change causes a check.
-pub const WATCH_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The bounds for regular checks, which do not depend on that worker. Most programs write soon or
-/// never, so the interval grows with the copy's age.
-const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
-
-/// The record of a node's copies, stored on its disk.
+/// The record of a node's volumes with files of binds, stored on its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BindCopies {
     copies: Vec<BindCopy>,
-    #[serde(default)]
-    pub owners: OwnerChanges,
 }
 
 /// One volume with the files of a bind.
@@ -60,7 +48,7 @@ pub struct BindCopy {
     pub users: BTreeSet<ReplicaId>,
     /// The hash of each file that the project had when it was last copied or merged.
     base: BTreeMap<String, String>,
-    /// The mode of each of the project's files and folders, and its owner at the last check.
+    /// The owner and the mode that the node has given each file and folder.
     #[serde(default)]
     access: BTreeMap<String, FileAccess>,
     /// The paths at which Docker may have created a folder or an empty file for another mount.
@@ -69,6 +57,12 @@ pub struct BindCopy {
     /// The service whose user has decided the owners.
     #[serde(default)]
     owned_by: Option<ServiceName>,
+    /// The latest transfer that had brought data to the volume when `base` was taken.
+    #[serde(default)]
+    arrival: Option<u64>,
+    /// True while `base` is only that of the revision which the data is believed to be from.
+    #[serde(default)]
+    is_base_estimated: bool,
 }
 
 /// The role of a [`BindCopy`].
@@ -77,25 +71,16 @@ pub struct BindCopy {
 pub enum BindPhase {
     /// No container has had it, and it may lack files.
     Filling,
+    /// It is a copy of one version of the project's files.
     Unchanged,
     /// It is the bind's data on this node.
+    #[serde(alias = "converting")]
     Written,
-    /// It is the data, and is being copied into the volume of the kind `data`.
-    Converting,
-    /// It has writes, and another volume is the data. It is kept until an operator removes it.
+    /// It may have writes, and another volume is the data. Only an operator removes it.
     SetAside,
 }
 
-/// The circumstances of a copy's last check. A change of them makes the next one due.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BindCheck {
-    at: Timestamp,
-    revision: Option<u64>,
-    serving: usize,
-    completed: usize,
-}
-
-/// The edits of a project that a written copy still lacks.
+/// The edits of a project that a bind's volume still lacks.
 #[derive(Debug, Default)]
 pub struct BindMerge {
     pub write: Vec<VolumeEntry>,
@@ -108,22 +93,6 @@ impl BindCopies {
         &self.copies
     }
 
-    /// Returns the volumes that may get their first write, by name.
-    pub fn watched(&self) -> BTreeMap<String, VolumeSpec> {
-        self.copies
-            .iter()
-            .filter(|copy| copy.phase == BindPhase::Unchanged && !copy.users.is_empty())
-            .map(|copy| (copy.volume.engine_name.clone(), copy.volume.clone()))
-            .collect()
-    }
-
-    /// Returns the copy that is the data of a bind, by the name that the state has for it.
-    pub fn data(&self, id: &OwnedVolume) -> Option<&BindCopy> {
-        self.copies
-            .iter()
-            .find(|copy| copy.is_data() && copy.id() == *id)
-    }
-
     /// Returns the copy in the volume with this name.
     pub fn get(&self, volume: &str) -> Option<&BindCopy> {
         self.copies
@@ -131,15 +100,41 @@ impl BindCopies {
             .find(|copy| copy.volume.engine_name == volume)
     }
 
-    /// Returns the copies that must be checked before a container gets `fresh`: those of other
-    /// versions, which may have been written, and one whose owners are about to change.
-    pub fn to_check(&self, seed: &BindSeed, fresh: &BindCopy) -> Vec<BindCopy> {
+    /// Returns the copy that has the data of an instance whose name the state has yet to learn.
+    pub fn unverified(
+        &self,
+        state: &ClusterState,
+        node: &NodeName,
+        id: &OwnedVolume,
+    ) -> Option<&BindCopy> {
+        let key = &state.volume(&id.0, &id.1)?.key;
+
         self.copies
             .iter()
-            .filter(|copy| copy.phase == BindPhase::Unchanged && copy.id() == fresh.id())
-            .filter(|copy| copy.volume != fresh.volume || !copy.lacking_owners(seed).is_empty())
-            .cloned()
-            .collect()
+            .filter(|copy| {
+                copy.deployment == id.0 && copy.path == *key && copy.awaits_report(state, node)
+            })
+            .filter(|copy| matches!(copy.phase, BindPhase::Written | BindPhase::Unchanged))
+            .max_by_key(|copy| {
+                (
+                    copy.phase == BindPhase::Written,
+                    !copy.users.is_empty(),
+                    copy.created_at,
+                )
+            })
+    }
+
+    /// Records a copy as the data of its bind. Other copies that containers could write are kept.
+    pub fn mark_data(&mut self, data: &BindCopy) {
+        for copy in &mut self.copies {
+            if copy.volume.engine_name == data.volume.engine_name {
+                copy.phase = BindPhase::Written;
+            } else if (&copy.deployment, &copy.path) == (&data.deployment, &data.path)
+                && !copy.users.is_empty()
+            {
+                copy.phase = BindPhase::SetAside;
+            }
+        }
     }
 
     /// Adds or replaces a copy.
@@ -153,103 +148,6 @@ impl BindCopies {
         self.copies.retain(|copy| copy.volume.engine_name != volume);
     }
 
-    /// Records a write. The first copy of a bind that has one becomes its data.
-    pub fn mark_written(&mut self, copy: &BindCopy) {
-        let phase = match self.data(&copy.id()) {
-            Some(_) => BindPhase::SetAside,
-            None => BindPhase::Written,
-        };
-        self.put(&BindCopy {
-            phase,
-            ..copy.clone()
-        });
-    }
-
-    /// Returns the copy that a replica must get in place of `fresh`, if its volume has files: the
-    /// volume that the bind had as `data` before a rollback.
-    pub fn former_data(
-        &self,
-        state: &ClusterState,
-        wanted: &DesiredReplica,
-        fresh: &BindCopy,
-    ) -> Option<BindCopy> {
-        let replica = &wanted.replica;
-        let name = data_volume_name(&fresh.deployment, &fresh.path);
-
-        // A conversion that was interrupted has left that volume incomplete.
-        let is_settled = self
-            .data(&fresh.id())
-            .is_some_and(|data| data.is_converted() || data.phase == BindPhase::Converting);
-        if is_settled
-            || fresh.is_file
-            || !written_binds::was_data(&wanted.deployment, replica.revision, &fresh.path)
-            || !is_recorded(
-                state,
-                &replica.node,
-                &(fresh.deployment.clone(), name.clone()),
-            )
-        {
-            return None;
-        }
-
-        let mut former = fresh.clone();
-        former.volume.engine_name = name;
-        let labels = &mut former.volume.labels;
-        labels.remove(BIND_LABEL);
-        labels.insert(VOLUME_LABEL.to_owned(), fresh.path.clone());
-
-        // Without a base, the merge adds the project's files that the volume lacks. The release
-        // needs them, and the volume may have started empty.
-        former.phase = BindPhase::Written;
-        former.base.clear();
-        Some(former)
-    }
-
-    /// Records a copy as the data of its bind, and sets the former data aside.
-    pub fn replace_data(&mut self, copy: &BindCopy) {
-        let id = copy.id();
-        for other in &mut self.copies {
-            if other.is_data() && other.id() == id {
-                other.phase = BindPhase::SetAside;
-            }
-        }
-        self.put(copy);
-    }
-
-    /// Records the owners that a check without writes has found in a volume.
-    pub fn note_owners(&mut self, state: &ClusterState, volume: &str, found: &[VolumeEntry]) {
-        let mut copies = self.copies.iter_mut();
-        let Some(copy) = copies.find(|copy| copy.volume.engine_name == volume) else {
-            return;
-        };
-
-        let found = copy.access_in(found);
-        if found == copy.access {
-            return;
-        }
-
-        // Without the files of earlier versions, the record cannot outgrow the bind.
-        let mut owners = self.owners.of(state, &copy.id());
-        owners.retain(|path, _| found.contains_key(path));
-        for (path, access) in &found {
-            if copy.access.get(path) != Some(access) {
-                owners.insert(path.clone(), access.owner());
-            }
-        }
-
-        copy.access = found;
-        self.owners.set(copy.id(), owners);
-    }
-
-    /// Returns the owners that a bind's volume of the kind `data` lacks, if it was filled from the
-    /// project. One that was a written copy has them, or later ones.
-    pub fn owners_for_import(&self, state: &ClusterState, of: &BindCopy) -> FileOwners {
-        match self.data(&of.id()) {
-            Some(_) => FileOwners::new(),
-            None => self.owners.of(state, &of.id()),
-        }
-    }
-
     /// Drops the users whose containers are gone.
     pub fn retain_users(&mut self, exists: impl Fn(&ReplicaId) -> bool) {
         for copy in &mut self.copies {
@@ -257,70 +155,52 @@ impl BindCopies {
         }
     }
 
-    /// Returns the replicas that need a new container, because another copy has become the data.
-    pub fn superseded(&self, state: &ClusterState) -> BTreeSet<ReplicaId> {
-        let stays = |id: &&ReplicaId| {
-            state.replica(id).is_ok_and(|replica| {
-                replica.is_serving()
-                    && !replica.service.is_one_off()
-                    && replica.revision == state.deployments[&replica.deployment].current
-            })
-        };
-
-        self.copies
+    /// Lists the volumes with data that Docker's list omits, because their labels have no key.
+    pub fn unlisted(&self, state: &ClusterState, node: &NodeName) -> Vec<LocalVolume> {
+        let unlisted = self
+            .copies
             .iter()
-            .filter(|copy| !copy.is_data() && self.data(&copy.id()).is_some())
-            .flat_map(|copy| &copy.users)
-            .filter(stays)
-            .cloned()
-            .collect()
-    }
+            .filter(|copy| !copy.volume.labels.contains_key(VOLUME_LABEL));
 
-    /// Lists the copies with writes, and those that only the state has, which can then be removed.
-    pub fn volumes(&self, state: &ClusterState, node: &NodeName) -> Vec<LocalVolume> {
-        let mut volumes = BTreeMap::new();
-        for (name, deployment) in &state.deployments {
-            let binds = &deployment.revision().bundle.facts.lasting_binds;
-            for path in binds.values().flat_map(BTreeMap::values).cloned() {
-                let id = (name.clone(), volume_name(name, &path));
-                if is_recorded(state, node, &id) {
-                    volumes.insert(id, path);
-                }
-            }
-        }
+        unlisted
+            .filter_map(|copy| {
+                let own = &copy.volume.engine_name;
+                let mut volumes = state.managed_volumes(&copy.deployment);
+                let recorded = volumes.find(|(name, _)| {
+                    let id = (copy.deployment.clone(), (*name).to_owned());
+                    name == own || self.unverified(state, node, &id) == Some(copy)
+                });
 
-        for copy in &self.copies {
-            let own = &copy.volume.engine_name;
-            if copy.is_converted() {
-                volumes.remove(&copy.id());
-            } else if copy.is_data() {
-                volumes.insert(copy.id(), copy.path.clone());
-            } else if copy.phase == BindPhase::SetAside {
-                volumes.insert((copy.deployment.clone(), own.clone()), own.clone());
-            }
-        }
-
-        volumes
-            .into_iter()
-            .map(|((deployment, name), key)| LocalVolume {
-                name,
-                deployment,
-                key,
+                let (name, key) = match recorded {
+                    Some((name, _)) => (name, &copy.path),
+                    None if matches!(copy.phase, BindPhase::Written | BindPhase::SetAside) => {
+                        (own.as_str(), own)
+                    }
+                    None => return None,
+                };
+                Some(LocalVolume {
+                    name: name.to_owned(),
+                    deployment: copy.deployment.clone(),
+                    key: key.clone(),
+                })
             })
             .collect()
     }
 }
 
 impl BindCopy {
-    /// Describes the copy that a container gets while its bind has no writes.
+    /// Describes a new volume for `seed`: that of its data, or else one for this version.
     pub fn new(seed: &BindSeed, request: &ContainerRequest, now: Timestamp) -> Self {
-        let name = format!("{}.{:.12}", seed.id().1, seed.version);
+        let volume = seed.data_volume(request).unwrap_or_else(|| {
+            let name = hashed_name(seed.deployment.as_str(), &seed.path);
+            seed.copy_volume(&format!("{name}.{:.12}", seed.version), request)
+        });
 
         Self {
             deployment: seed.deployment.clone(),
             path: seed.path.clone(),
             is_file: seed.is_file(),
-            volume: seed.copy_volume(&name, request),
+            volume,
             phase: BindPhase::Filling,
             users: BTreeSet::new(),
             base: hashes(seed.entries()),
@@ -328,24 +208,51 @@ impl BindCopy {
             mount_points: BTreeSet::new(),
             created_at: now,
             owned_by: None,
+            arrival: None,
+            is_base_estimated: false,
         }
     }
 
-    /// Returns the name that the state has for the bind.
-    pub fn id(&self) -> OwnedVolume {
-        (
-            self.deployment.clone(),
-            volume_name(&self.deployment, &self.path),
-        )
+    /// Describes an existing volume, given this node's record of it. Data that a transfer has
+    /// brought since is taken to have the files of the revision that last ran on it.
+    pub fn existing(self, known: Option<Self>, state: &ClusterState) -> Self {
+        let name = &self.volume.engine_name;
+        let record = state.volume_copies.record(&self.deployment, name);
+        let arrival = record.and_then(|record| Some(record.arrival.as_ref()?.transfer));
+        let copy = match known {
+            Some(known) if known.arrival == arrival || arrival.is_none() => return known,
+            known => known.unwrap_or_else(|| self.clone()),
+        };
+
+        let revision = state.volume(&self.deployment, name).and_then(|volume| {
+            let deployment = state.deployments.get(&self.deployment)?;
+            deployment.revisions.get(&volume.history.files_of?)
+        });
+        Self {
+            base: revision.map_or(self.base, |revision| hashes_in(revision, &self.path)),
+            access: BTreeMap::new(),
+            arrival,
+            is_base_estimated: true,
+            ..copy
+        }
     }
 
-    /// Returns true if the data has moved to the volume of the kind `data`.
-    pub fn is_converted(&self) -> bool {
-        self.volume.engine_name == data_volume_name(&self.deployment, &self.path)
+    /// Returns true if the node was interrupted while it filled the volume, and no data has taken the
+    /// place of those files since.
+    pub fn is_partial(&self, state: &ClusterState, node: &NodeName) -> bool {
+        let instance = state.instance(&self.deployment, &self.volume.engine_name, node);
+
+        self.phase == BindPhase::Filling && instance != Some(InstanceState::Ready)
     }
 
-    fn is_data(&self) -> bool {
-        matches!(self.phase, BindPhase::Written | BindPhase::Converting)
+    /// Returns true if the state has data of this bind on the node, under a provisional name.
+    fn awaits_report(&self, state: &ClusterState, node: &NodeName) -> bool {
+        state.managed_volumes(&self.deployment).any(|(_, volume)| {
+            volume.key == self.path
+                && volume
+                    .nodes_in(InstanceState::Unverified)
+                    .any(|holder| holder == node)
+        })
     }
 
     /// Records that a replica is about to mount the copy, which has the edits of `seed`.
@@ -356,7 +263,10 @@ impl BindCopy {
         }
 
         self.mount_points.extend(seed.mount_points.keys().cloned());
-        self.base = hashes(seed.entries());
+        if seed.has_files() {
+            self.base = hashes(seed.entries());
+            self.is_base_estimated = false;
+        }
     }
 
     /// Returns true if the user of `seed` decides the owners. A user that can write to the
@@ -372,159 +282,39 @@ impl BindCopy {
         }
     }
 
-    /// Returns the owners that the copy must get before the container of `seed` starts.
-    pub fn lacking_owners(&self, seed: &BindSeed) -> FileOwners {
-        let mut owners = if self.yields_to(seed) {
-            let entries = seed.entries().iter();
-            entries
-                .map(|entry| (entry.path.clone(), entry.access.owner()))
-                .collect()
-        } else {
-            seed.set_owners.clone()
-        };
+    /// Returns the owners that the project's files must get before the container of `seed` starts,
+    /// and records them.
+    pub fn take_lacking_owners(&mut self, seed: &BindSeed) -> FileOwners {
+        let mut owners = FileOwners::new();
+        if !self.yields_to(seed) || !seed.has_files() {
+            return owners;
+        }
 
-        owners.retain(|path, owner| {
-            let present = self.access.get(path);
-            present.is_some_and(|access| access.owner() != *owner)
-        });
+        for entry in seed.entries() {
+            let owner = entry.access.owner();
+            if let Some(given) = self
+                .access
+                .get_mut(&entry.path)
+                .filter(|given| given.owner() != owner)
+            {
+                *given = FileAccess::new(owner, given.mode);
+                owners.insert(entry.path.clone(), owner);
+            }
+        }
         owners
     }
 
-    /// Records that the node has given the copy these owners.
-    pub fn set_owners(&mut self, owners: &FileOwners) {
-        for (path, access) in &mut self.access {
-            if let Some(owner) = owners.get(path) {
-                *access = FileAccess::new(*owner, access.mode);
-            }
-        }
-    }
-
-    /// Returns true if the volume's files, folders or modes differ from the project's. Python's
-    /// cache does not count, and [`BindCopies::note_owners`] keeps the owners.
-    pub fn has_writes(&self, found: &[VolumeEntry]) -> bool {
-        let empty = sha256_hex(b"");
-        let mut files = hashes(found);
-        files.retain(|path, hash| {
-            let is_mount_point = self.mount_points.contains(path) && *hash == empty;
-            self.base.contains_key(path) || !is_mount_point && !is_cache(path)
-        });
-
-        let is_same = |(new, old): (&FileAccess, &FileAccess)| new.mode == old.mode;
-        let access = self.access_in(found);
-
-        files != self.base
-            || !access.keys().eq(self.access.keys())
-            || !access.values().zip(self.access.values()).all(is_same)
-    }
-
-    /// Returns the access of the entries, without those that Docker or Python has added.
-    fn access_in(&self, found: &[VolumeEntry]) -> BTreeMap<String, FileAccess> {
-        let leads_to_mount = |path: &str| {
-            self.mount_points
-                .iter()
-                .any(|point| point == path || below(point, path).is_some())
-        };
-
-        let mut found = access(found);
-        found.retain(|path, _| {
-            self.access.contains_key(path) || !leads_to_mount(path) && !is_cache(path)
-        });
-        found
-    }
-
-    /// Returns the circumstances of a check at this time.
-    pub fn check(&self, state: &ClusterState, now: Timestamp) -> BindCheck {
-        let users = || self.users.iter().filter_map(|id| state.replica(id).ok());
-
-        BindCheck {
-            at: now,
-            revision: state
-                .deployments
-                .get(&self.deployment)
-                .map(|deployment| deployment.current),
-            serving: users().filter(|replica| replica.is_serving()).count(),
-            completed: users()
-                .filter(|replica| replica.has_completed() || replica.has_ended())
-                .count(),
-        }
-    }
-
-    /// Returns true if the node should look for writes, or remove the copy.
-    pub fn is_check_due(
-        &self,
-        state: &ClusterState,
-        last: Option<&BindCheck>,
-        now: Timestamp,
-    ) -> bool {
-        let interval =
-            (now.since(self.created_at) / 4).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
-
-        (self.phase == BindPhase::Unchanged || self.is_obsolete(state))
-            && last.is_none_or(|last| {
-                now.since(last.at) >= interval || self.check(state, last.at) != *last
-            })
-    }
-
-    /// Returns true if the copy is data that the state lacks. A preview is tied to no node.
-    pub fn is_unreported(&self, state: &ClusterState, node: &NodeName) -> bool {
-        self.is_data()
-            && (!self.is_converted() || !self.users.is_empty())
-            && self.deployment.parent().is_none()
-            && !is_recorded(state, node, &self.id())
-    }
-
-    /// Returns true if the volume can be removed, unless a last check finds writes.
-    pub fn is_obsolete(&self, state: &ClusterState) -> bool {
+    /// Returns true if the volume has no data, and no container needs it.
+    pub fn is_obsolete(&self, state: &ClusterState, node: &NodeName) -> bool {
         let is_closed_preview =
             self.deployment.parent().is_some() && !state.deployments.contains_key(&self.deployment);
+        let is_copy = matches!(self.phase, BindPhase::Filling | BindPhase::Unchanged)
+            && !self.awaits_report(state, node)
+            && state
+                .volume(&self.deployment, &self.volume.engine_name)
+                .is_none();
 
-        self.users.is_empty()
-            && (is_closed_preview
-                || matches!(self.phase, BindPhase::Filling | BindPhase::Unchanged))
-    }
-
-    /// Checks that a replica may begin with the project's files, on a node without the bind's data.
-    ///
-    /// # Errors
-    ///
-    /// [`RuntimeError::Refused`] if they would take the place of data.
-    pub fn require_no_data(
-        &self,
-        state: &ClusterState,
-        wanted: &DesiredReplica,
-    ) -> Result<(), RuntimeError> {
-        if is_recorded(state, &wanted.replica.node, &self.id()) {
-            return Err(self.missing());
-        }
-        self.require_no_data_elsewhere(state, wanted)
-    }
-
-    /// Checks that no other node has the bind's data.
-    ///
-    /// # Errors
-    ///
-    /// [`RuntimeError::Refused`] with that node.
-    pub fn require_no_data_elsewhere(
-        &self,
-        state: &ClusterState,
-        wanted: &DesiredReplica,
-    ) -> Result<(), RuntimeError> {
-        let replica = &wanted.replica;
-        let home = wanted.service().and_then(|service| {
-            let volumes = state.volumes.get(&self.deployment);
-            written_binds::of_service(volumes, &wanted.deployment, (&replica.service, service))
-                .iter()
-                .find(|bind| bind.path == self.path && !bind.is_shared)?
-                .home(service)
-                .filter(|home| **home != replica.node)
-        });
-        home.map_or(Ok(()), |home| {
-            let path = &self.path;
-            Err(RuntimeError::Refused(format!(
-                "its writes to {path} are on {home}; `binds: {{{path}: config}}` in jaco.yaml \
-                 starts without them"
-            )))
-        })
+        self.users.is_empty() && (is_closed_preview || is_copy)
     }
 
     /// Returns the error for data that this node no longer has.
@@ -552,8 +342,8 @@ impl BindCopy {
 
         let remove = Suggestion::new("jaco volume remove").arg(format!("{deployment}/{path}"));
         RuntimeError::Refused(format!(
-            "{path} has been written, and {reason}; to start with the project's files, stop the \
-             service and run {remove}"
+            "{path} is data, and {reason}; to start with the project's files, stop the service and \
+             run {remove}"
         ))
     }
 
@@ -572,8 +362,8 @@ impl BindCopy {
     ///
     /// # Errors
     ///
-    /// [`RuntimeError::Refused`] if a container has changed an edited file too. A rollback must not
-    /// fail, so it keeps the container's file.
+    /// [`RuntimeError::Refused`] if a container has changed an edited file too. A rollback or a
+    /// restore must not fail, so it keeps the container's file.
     pub fn merge(
         &self,
         wanted: &DesiredReplica,
@@ -581,13 +371,17 @@ impl BindCopy {
         found: &[VolumeEntry],
     ) -> Result<BindMerge, RuntimeError> {
         let new = hashes(seed.entries());
-        let present = hashes(found);
+        let mut present = hashes(found);
+        let empty = sha256_hex(b"");
+        present.retain(|path, hash| {
+            self.base.contains_key(path) || *hash != empty || !self.mount_points.contains(path)
+        });
         let mut merge = BindMerge::default();
         let mut conflicts = Vec::new();
 
         for path in self.edited(seed) {
             let existing = found.iter().find(|entry| entry.path == path);
-            let is_folder = existing.is_some() && !present.contains_key(&path);
+            let is_folder = existing.is_some_and(|entry| entry.body == EntryBody::Folder);
             if present.get(&path) == new.get(&path) {
                 continue;
             }
@@ -606,7 +400,9 @@ impl BindCopy {
             }
         }
 
-        if conflicts.is_empty() || wanted.deployment.is_rolled_back() {
+        let is_recovery =
+            self.is_base_estimated && !wanted.deployment.is_rolling_out(&seed.service);
+        if conflicts.is_empty() || wanted.deployment.is_rolled_back() || is_recovery {
             return Ok(merge);
         }
         Err(self.conflict(seed, &conflicts))
@@ -625,14 +421,4 @@ impl BindCopy {
             seed.mount.target
         ))
     }
-}
-
-fn is_cache(path: &str) -> bool {
-    path.split('/').any(|name| name == "__pycache__")
-}
-
-fn is_recorded(state: &ClusterState, node: &NodeName, (deployment, volume): &OwnedVolume) -> bool {
-    state
-        .holders(deployment, volume)
-        .any(|holder| holder == node)
 }

@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::DesiredReplica;
 use super::labels::{BIND_LABEL, CLUSTER_LABEL, DEPLOYMENT_LABEL};
+use crate::cluster::deployment::Revision;
 use crate::cluster::engine::{ContainerRequest, EntryBody, VolumeEntry};
-use crate::cluster::written_binds;
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, ServiceName};
-use crate::manifest::bind_facts::{BindOwners, FileAccess, FileOwners};
-use crate::manifest::paths::parents;
+use crate::manifest::bind_facts::{BindOwners, FileAccess};
+use crate::manifest::paths::{is_same_path, parents};
 use crate::manifest::spec::{Content, FileTree, Mount, MountSource, VolumeSpec};
-use crate::volumes::OwnedVolume;
+
 use crate::volumes::bind_layout::below;
 
 /// The name that the file of a single-file bind has in its volume.
 pub const SINGLE_FILE: &str = "file";
 
-/// One mount of a bind that is data, or may become data.
+/// One mount of a bind that needs a Docker volume.
 #[derive(Clone, Debug)]
 pub struct BindSeed {
     pub(super) deployment: DeploymentName,
@@ -31,8 +31,7 @@ pub struct BindSeed {
     has_owner: bool,
     /// A hash that equal copies share, whichever owners they get on the node.
     pub(super) version: String,
-    /// The owners that containers have set.
-    pub(super) set_owners: FileOwners,
+
     pub(super) service: ServiceName,
     pub(super) need: OwnerNeed,
 }
@@ -52,12 +51,19 @@ pub fn seeds(wanted: &DesiredReplica, request: &ContainerRequest) -> Vec<BindSee
     let Some(revision) = wanted.deployment.revisions.get(&wanted.replica.revision) else {
         return Vec::new();
     };
-    let lasting = written_binds::of_replica(&wanted.deployment, &wanted.replica);
+    let lasting = revision
+        .bundle
+        .facts
+        .lasting_binds
+        .get(&wanted.replica.service.base());
     let owners = &revision.bundle.facts.bind_owners;
 
     let seed = |mount: &Mount| {
         let (path, tree) = match &mount.source {
-            MountSource::Files(tree) => (lasting.get(&mount.target)?, Some(tree)),
+            MountSource::Files(tree) => {
+                let path = wanted.service()?.bind_volumes.get(&mount.target);
+                (path.or_else(|| lasting?.get(&mount.target))?, Some(tree))
+            }
             MountSource::Volume { key, .. } if revision.bundle.binds.contains_key(key) => {
                 (key, None)
             }
@@ -74,7 +80,7 @@ pub fn seeds(wanted: &DesiredReplica, request: &ContainerRequest) -> Vec<BindSee
             entries,
             mount_points: mount_points(mount, request),
             has_owner: owners.is_some() || request.spec.user.is_some(),
-            set_owners: FileOwners::new(),
+
             service: wanted.replica.service.base(),
             need: OwnerNeed::Any,
         })
@@ -88,24 +94,15 @@ impl BindSeed {
         &self.entries
     }
 
-    /// Returns true if a new volume of the kind `data` needs [`Self::entries`].
-    pub fn has_owner(&self) -> bool {
-        self.has_owner
-    }
-
-    /// Returns the volume of a bind of the kind `data`.
-    pub fn data_volume(&self, request: &ContainerRequest) -> Option<VolumeSpec> {
-        request
-            .volumes
-            .get(&self.path)
-            .filter(|_| !self.is_copy())
-            .cloned()
+    /// Returns true if a new volume needs [`Self::entries`]. Otherwise the image fills it.
+    pub fn has_entries(&self) -> bool {
+        self.has_owner || self.has_files()
     }
 
     /// Gives the files of the bind's owner to the container's user, if that could write nothing.
     /// The owner is then the account of a laptop or a CI runner.
     pub fn open_to(&mut self, user: (u32, u32)) {
-        if user.0 == 0 || self.mount.read_only && self.is_copy() {
+        if user.0 == 0 || self.mount.read_only && self.has_files() {
             return;
         }
 
@@ -129,23 +126,6 @@ impl BindSeed {
         self.need = OwnerNeed::User;
     }
 
-    /// Applies the owners that containers have set to those files that the bind has.
-    pub fn set_owners(&mut self, owners: &FileOwners) {
-        for entry in &mut self.entries {
-            if let Some(owner) = owners.get(&entry.path) {
-                entry.access = FileAccess::new(*owner, entry.access.mode);
-                self.set_owners.insert(entry.path.clone(), *owner);
-            }
-        }
-    }
-
-    /// Returns the name that the state has for the bind.
-    pub fn id(&self) -> OwnedVolume {
-        let name = written_binds::volume_name(&self.deployment, &self.path);
-
-        (self.deployment.clone(), name)
-    }
-
     /// Returns the folders that other mounts need. Docker cannot create them in a read-only mount,
     /// and would give their parents to root.
     pub fn folders_for_mounts(&self) -> Vec<VolumeEntry> {
@@ -160,7 +140,7 @@ impl BindSeed {
             .collect()
     }
 
-    /// Returns the spec of the volume with a copy. It has no key, so listings omit it.
+    /// Returns the spec of the volume with a read-only copy. It has no key, so listings omit it.
     pub(super) fn copy_volume(&self, name: &str, request: &ContainerRequest) -> VolumeSpec {
         let mut labels = request.labels.clone();
         labels.retain(|key, _| key == CLUSTER_LABEL || key == DEPLOYMENT_LABEL);
@@ -180,15 +160,21 @@ impl BindSeed {
             mount.source = MountSource::Volume {
                 key: self.path.clone(),
                 // Docker would give an empty volume the files and the owner from the image.
-                nocopy: self.has_owner || self.is_copy(),
+                nocopy: self.has_entries(),
                 subpath: self.is_file().then(|| SINGLE_FILE.to_owned()),
             };
         }
         request.volumes.insert(self.path.clone(), volume);
     }
 
-    fn is_copy(&self) -> bool {
-        written_binds::is_copy(&self.mount)
+    /// Returns true if the project contributes files.
+    pub fn has_files(&self) -> bool {
+        matches!(self.mount.source, MountSource::Files(_))
+    }
+
+    /// Returns the volume that has the bind's data, unless the bind is a read-only copy.
+    pub fn data_volume(&self, request: &ContainerRequest) -> Option<VolumeSpec> {
+        request.volumes.get(&self.path).cloned()
     }
 
     pub(super) fn is_file(&self) -> bool {
@@ -210,13 +196,43 @@ pub(super) fn hashes(entries: &[VolumeEntry]) -> BTreeMap<String, String> {
         .filter_map(|entry| match &entry.body {
             EntryBody::Folder => None,
             EntryBody::File(bytes) => Some((entry.path.clone(), sha256_hex(bytes))),
-            EntryBody::Link(target) => Some((
-                entry.path.clone(),
-                sha256_hex(format!("\0link {target}").as_bytes()),
-            )),
+            EntryBody::Link(target) => Some((entry.path.clone(), link_hash(target))),
             EntryBody::Other => Some((entry.path.clone(), String::new())),
         })
         .collect()
+}
+
+fn link_hash(target: &str) -> String {
+    sha256_hex(format!("\0link {target}").as_bytes())
+}
+
+/// Returns [`hashes`] for the files that a bind has in a revision.
+pub(super) fn hashes_in(revision: &Revision, path: &str) -> BTreeMap<String, String> {
+    let mut sources = revision.bundle.files.iter();
+    let files = sources
+        .find(|(source, _)| is_same_path(source, path))
+        .into_iter()
+        .flat_map(|(_, files)| files);
+    let mut hashes: BTreeMap<String, String> = files
+        .map(|file| {
+            let name = if file.path.is_empty() {
+                SINGLE_FILE
+            } else {
+                &file.path
+            };
+            (name.to_owned(), file.content.clone())
+        })
+        .collect();
+
+    if let Some(BindOwners { links, .. }) = revision.bundle.facts.bind_owners.get(path) {
+        hashes.extend(
+            links
+                .iter()
+                .map(|(link, target)| (link.clone(), link_hash(target))),
+        );
+        hashes.retain(|file, _| parents(file).all(|parent| !links.contains_key(parent)));
+    }
+    hashes
 }
 
 /// Returns the owner and the permission bits of each file and folder by its path. The other bits of

@@ -1,11 +1,11 @@
 //! Prepares the container of a replica with data, whichever node the scheduler has chosen.
 
 use super::DesiredReplica;
-use crate::cluster;
+
 use crate::cluster::deployment::Replica;
 use crate::cluster::engine::{ContainerNetwork, ContainerRequest, RuntimeError};
-use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::lineage::LineageRecord;
+use crate::cluster::queries::host_data;
 use crate::cluster::queries::lineage::has_identity;
 use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
@@ -25,16 +25,17 @@ pub fn prepare(
     request: &mut ContainerRequest,
 ) -> Result<(), RuntimeError> {
     let replica = &wanted.replica;
-    let record = HostDataRecord::of(state, &replica.deployment);
-    check_node(&record, wanted)?;
+    check_node(state, wanted)?;
 
     for mount in &mut request.spec.mounts {
         if let MountSource::Bind(bind) = &mut mount.source {
             let path = normal(&bind.path);
-            let was_here = record
-                .places
-                .get(&path)
-                .is_some_and(|nodes| nodes.contains_key(&replica.node));
+            let recorded = state
+                .volumes
+                .get(&replica.deployment)
+                .and_then(|volumes| volumes.get(&path));
+            let was_here =
+                recorded.is_some_and(|volume| volume.instances.contains_key(&replica.node));
 
             // A reboot empties `/tmp`, and Docker relabels only a path that it may create.
             if was_here && !is_inside(&path, "/tmp") && bind.selinux.is_none() {
@@ -53,7 +54,7 @@ pub fn prepare(
     Ok(())
 }
 
-/// Checks that Docker may create a named volume of the replica, if this node does not have it.
+/// Checks that Docker may create a volume of the replica, if this node does not have it.
 ///
 /// # Errors
 ///
@@ -71,7 +72,7 @@ pub fn check_new_volume(
 
     let is_split = spec
         .mounting(key)
-        .any(|(_, service)| spec.splits_volumes(service));
+        .any(|(_, service)| spec.splits_volumes(service) || service.has_volume_per_replica(key));
     match state
         .holders(deployment, volume)
         .find(|holder| *holder != node)
@@ -84,18 +85,20 @@ pub fn check_new_volume(
     }
 }
 
-fn check_node(record: &HostDataRecord, wanted: &DesiredReplica) -> Result<(), RuntimeError> {
+fn check_node(state: &ClusterState, wanted: &DesiredReplica) -> Result<(), RuntimeError> {
     let replica = &wanted.replica;
     let spec = wanted.deployment.spec_of(replica);
     let mut homes = wanted
         .service()
         .into_iter()
-        .flat_map(|service| record.homes(spec, service));
+        .flat_map(|service| host_data::homes(state, spec, service));
 
-    match homes.find(|(path, _)| !record.holders(path).contains_key(&replica.node)) {
+    match homes
+        .find(|(path, _)| !host_data::holders(state, &spec.name, path).contains_key(&replica.node))
+    {
         Some((path, node)) => Err(RuntimeError::Refused(format!(
             "its data {path} is on {node}; {}",
-            cluster::queries::host_data::advice(&spec.name, &path)
+            host_data::advice(&spec.name, &path)
         ))),
         None => Ok(()),
     }

@@ -25,7 +25,6 @@ pub mod early_check;
 pub mod gates;
 pub mod labels;
 pub mod log_archive;
-pub mod owner_changes;
 pub mod paused_checks;
 pub mod pulls;
 pub mod readiness;
@@ -46,7 +45,7 @@ use crate::cluster::engine::{
 };
 use crate::cluster::queries::stranded::without_stranded;
 use crate::cluster::state::ClusterState;
-use crate::cluster::written_binds;
+
 use crate::id::{ClusterId, DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::labels::without_reserved;
 use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
@@ -54,7 +53,7 @@ use crate::network::bridges;
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
 use labels::{
-    CLUSTER_LABEL, GENERATION_LABEL, REPLICA_INDEX_LABEL, REPLICA_LABEL, SERVICE_LABEL,
+    BIND_LABEL, CLUSTER_LABEL, GENERATION_LABEL, REPLICA_INDEX_LABEL, REPLICA_LABEL, SERVICE_LABEL,
     SPEC_HASH_LABEL,
 };
 use workloads::Workloads;
@@ -73,16 +72,6 @@ impl DesiredReplica {
     /// `decide` prevents.
     pub fn service(&self) -> Option<&ServiceSpec> {
         self.deployment.service_of(&self.replica)
-    }
-
-    /// Returns the volumes that its copied binds had as `data`. They take the place of the copies,
-    /// although the spec does not name them.
-    pub fn former_volumes(&self) -> Vec<String> {
-        written_binds::of_replica(&self.deployment, &self.replica)
-            .values()
-            .filter(|path| written_binds::was_data(&self.deployment, self.replica.revision, path))
-            .map(|path| written_binds::data_volume_name(&self.deployment.name, path))
-            .collect()
     }
 
     /// Returns true for a hook that has had a container. It never gets a second one.
@@ -261,21 +250,20 @@ pub fn request(
     let mut volumes = BTreeMap::new();
     let mut contents = BTreeMap::new();
     for mount in &service.container.mounts {
-        match &mount.source {
-            MountSource::Volume { key, .. } => {
-                let volume = revision.spec.volumes.get(key)?;
-                volumes.insert(
-                    key.clone(),
-                    owned(cluster, &wanted.deployment.name, key, volume),
-                );
+        if let Some(key) = service.volume_of(mount) {
+            let volume = revision.spec.volumes.get(key)?;
+            volumes.insert(
+                key.to_owned(),
+                owned(cluster, &wanted.deployment.name, key, volume),
+            );
+        }
+        if let MountSource::Files(tree) = &mount.source
+            && tree.packed().is_none()
+        {
+            for file in &tree.files {
+                let content = revision.spec.contents.get(&file.content)?;
+                contents.insert(file.content.clone(), content.clone());
             }
-            MountSource::Files(tree) if tree.packed().is_none() => {
-                for file in &tree.files {
-                    let content = revision.spec.contents.get(&file.content)?;
-                    contents.insert(file.content.clone(), content.clone());
-                }
-            }
-            _ => {}
         }
     }
     let mut spec = service.container.clone();
@@ -326,6 +314,11 @@ pub fn owned(
     ];
     let ours = ours.map(|(key, value)| (key.to_owned(), value));
     volume.labels.extend(ours);
+
+    // No container may mount such a volume as a folder, and put a link in the place of its file.
+    if volume.is_file {
+        volume.labels.insert(BIND_LABEL.to_owned(), key.to_owned());
+    }
     volume
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{DesiredReplica, gates};
 use crate::cluster::deployment::Phase;
 use crate::cluster::engine::{ContainerStatus, ObservedContainer};
-use crate::cluster::written_binds;
+use crate::manifest::spec::{FileKind, MountSource};
 
 /// The generation of each container that has been started again, by its ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,15 +64,11 @@ pub fn is_ready(wanted: &DesiredReplica) -> bool {
 
 /// Returns true for a writable bind of the kind `config`, which each start resets.
 fn needs_fresh_copy(wanted: &DesiredReplica) -> bool {
-    let lasting = written_binds::of_replica(&wanted.deployment, &wanted.replica);
-
-    wanted
-        .service()
-        .into_iter()
-        .flat_map(|service| &service.container.mounts)
-        .any(|mount| {
-            written_binds::is_copy(mount)
+    wanted.service().is_some_and(|service| {
+        service.container.mounts.iter().any(|mount| {
+            matches!(&mount.source, MountSource::Files(tree) if tree.kind == FileKind::Bind)
                 && !mount.read_only
-                && !lasting.contains_key(&mount.target)
+                && service.volume_of(mount).is_none()
         })
+    })
 }

@@ -1,28 +1,29 @@
 //! The anonymous volumes of a node: those from `volumes: [/path]` and those that images declare.
 //!
 //! Each belongs to one replica. When that replica is removed, the next one of its service on this
-//! node inherits the volume, as when `docker compose` recreates a container.
+//! node inherits the volume, as when `docker compose` recreates a container. The state has one
+//! Docker name for each service and path, which the first volume gets. Those of further replicas
+//! are only in this record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::labels::VOLUMES_LABEL;
-use crate::cluster;
-use crate::cluster::audit::EventType;
+
 use crate::cluster::deployment::Replica;
 use crate::cluster::engine::{ContainerRequest, EngineVolume, LocalVolume, RuntimeError};
 use crate::cluster::lineage::LineageRecord;
-use crate::cluster::queries::lost_volumes::display_key;
+
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::{VolumeId, sibling_key, split_sibling, unnamed_key};
+use crate::cluster::volumes::{VolumeId, sibling_key, split_sibling};
 use crate::hash::sha256_hex;
 use crate::id::{ClusterId, DeploymentName, NodeName, ReplicaId, ServiceName};
+use crate::manifest::data_volumes::{split_unnamed, unnamed_key};
 use crate::manifest::spec::{Mount, MountSource, ServiceSpec, VolumeSpec};
 use crate::node::containers;
 use crate::shell::Suggestion;
 use crate::time::Timestamp;
-use crate::volumes::OwnedVolume;
 
 /// The record of a node's anonymous volumes, stored on its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,15 +56,19 @@ pub struct UnnamedVolume {
     pub replica: ReplicaId,
     /// The time at which it was assigned to that replica.
     pub since: Timestamp,
-    /// True if its service was removed from the manifests. A rollback may restore the service.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_retired: bool,
 }
 
 impl UnnamedVolume {
     /// Returns the name by which commands refer to it, such as `db:/var/lib/db`.
     pub fn key(&self) -> String {
         unnamed_key(&self.service, &self.path)
+    }
+
+    /// Returns the Docker name that the state has for its service and path.
+    fn recorded_name(&self, state: &ClusterState, node: &NodeName) -> String {
+        VolumeId::new(&self.deployment, &self.key(), node)
+            .recorded(state)
+            .volume
     }
 
     /// Returns true if its data is gone, given the labels of the Docker volume with its name. If
@@ -88,10 +93,10 @@ pub fn paths(service: &ServiceSpec, of_image: &[String]) -> BTreeSet<String> {
     kept.map(str::to_owned).collect()
 }
 
-/// Returns the volume into which an import for a new deployment goes, if `id` has no name.
-pub fn imported(id: &VolumeId) -> Option<LocalVolume> {
-    id.volume.contains(':').then(|| LocalVolume {
-        name: VolumeSpec::of(id.deployment.as_str(), &id.volume).engine_name,
+/// Returns the volume into which an import goes, if `id` has no name.
+pub fn imported(id: &VolumeId, volume: &VolumeSpec) -> Option<LocalVolume> {
+    split_unnamed(&id.volume).map(|_| LocalVolume {
+        name: volume.engine_name.clone(),
         deployment: id.deployment.clone(),
         key: id.volume.clone(),
     })
@@ -143,7 +148,7 @@ impl UnnamedVolumes {
     /// Adds a labelled volume that the record lacks, for the next replica that needs it.
     pub fn recover(&mut self, state: &ClusterState, found: &LocalVolume) {
         let (key, origin) = split_sibling(&found.key);
-        let Some((service, path)) = key.split_once(':') else {
+        let Some((service, path)) = split_unnamed(key) else {
             return;
         };
 
@@ -163,22 +168,12 @@ impl UnnamedVolumes {
             is_adopted: false,
             replica: ReplicaId::new(""),
             since: state.clock,
-            is_retired: false,
         });
     }
 
     /// Assigns volumes at these paths to a replica: its own, those of a replica that has left this
     /// node, or new ones.
     pub fn assign(&mut self, state: &ClusterState, replica: &Replica, paths: &BTreeSet<String>) {
-        // A replica of a deleted deployment may have had the same id.
-        let own = self
-            .volumes
-            .iter_mut()
-            .filter(|it| it.replica == replica.id);
-        for former in own.filter(|it| is_deleted(state, it)) {
-            former.replica = ReplicaId::new("");
-        }
-
         let lineage = LineageRecord::of(state, &replica.deployment);
         let origin = lineage.origin(replica);
         let of_siblings: BTreeSet<u64> = state
@@ -195,7 +190,6 @@ impl UnnamedVolumes {
                 it.deployment == replica.deployment
                     && it.service == replica.service
                     && it.path == *path
-                    && !is_deleted(state, it)
             };
             if self
                 .volumes
@@ -222,7 +216,14 @@ impl UnnamedVolumes {
                     free.replica = replica.id.clone();
                     free.since = state.clock;
                 }
-                None => self.volumes.push(new(replica, path, state.clock)),
+                None => {
+                    let mut volume = new(replica, path, state.clock);
+                    let first = volume.recorded_name(state, &replica.node);
+                    if self.volumes.iter().all(|other| other.engine_name != first) {
+                        volume.engine_name = first;
+                    }
+                    self.volumes.push(volume);
+                }
             }
         }
         self.note_origins(state);
@@ -249,11 +250,16 @@ impl UnnamedVolumes {
     }
 
     /// Returns the volumes that Docker must still have before a replica starts, each with the error
-    /// for its absence.
-    pub fn required(&self, replica: &Replica) -> Vec<(UnnamedVolume, RuntimeError)> {
+    /// for its absence. The state records the loss of the others, which have its name.
+    pub fn required(
+        &self,
+        state: &ClusterState,
+        replica: &Replica,
+    ) -> Vec<(UnnamedVolume, RuntimeError)> {
         self.volumes
             .iter()
             .filter(|volume| volume.replica == replica.id && self.was_created(&volume.engine_name))
+            .filter(|volume| volume.engine_name != volume.recorded_name(state, &replica.node))
             .filter_map(|volume| {
                 let key = self.listed_key(&volume.engine_name)?;
                 let target = format!("{}/{key}", replica.deployment);
@@ -270,30 +276,29 @@ impl UnnamedVolumes {
             .collect()
     }
 
-    /// Returns the volumes whose loss an operator accepts by replacing or removing a named volume
-    /// that `node` lacks: those of the services that mount it. No backup could bring them back.
-    pub fn companions(
+    /// Returns the Docker name of the only volume that counts for a key: the only one in use, or else
+    /// the only one. A volume that Docker has named cannot be copied, and does not count.
+    pub fn sole(
         &self,
         state: &ClusterState,
         node: &NodeName,
-        (name, volume): &OwnedVolume,
-    ) -> Vec<UnnamedVolume> {
-        let record = state.volume_copies.record(name, volume);
-        let is_lacking = record.is_some_and(|record| record.lost_with.is_some())
-            || cluster::queries::per_node_losses::is_missing(state, name, volume, node)
-            || state.holders(name, volume).all(|holder| holder != node);
-        let Some(deployment) = state.deployments.get(name).filter(|_| is_lacking) else {
-            return Vec::new();
+        deployment: &DeploymentName,
+        key: &str,
+    ) -> Option<String> {
+        let is_used = |volume: &&UnnamedVolume| {
+            state
+                .replica(&volume.replica)
+                .is_ok_and(|user| user.node == *node)
         };
+        let mut volumes = Vec::from_iter(self.with_key(deployment, key));
+        if volumes.iter().any(is_used) {
+            volumes.retain(is_used);
+        }
 
-        let spec = deployment.spec();
-        let is_companion = |other: &&UnnamedVolume| {
-            other.deployment == *name
-                && spec
-                    .mounting(display_key(spec, volume))
-                    .any(|(service, _)| *service == other.service)
+        let [sole] = volumes[..] else {
+            return None;
         };
-        self.volumes.iter().filter(is_companion).cloned().collect()
+        (!sole.is_adopted).then(|| sole.engine_name.clone())
     }
 
     /// Returns true if Docker has had a volume with JACO's labels under this name.
@@ -365,33 +370,17 @@ impl UnnamedVolumes {
         }
     }
 
-    /// Returns obsolete volumes: those of deleted deployments, and those of services that no stored
-    /// revision has. Marks volumes whose services were removed from the manifests.
-    pub fn obsolete(&mut self, state: &ClusterState, node: &NodeName) -> Vec<UnnamedVolume> {
+    /// Returns the volumes of previews that have ended. Only an operator removes any other.
+    pub fn obsolete(&mut self, state: &ClusterState) -> Vec<UnnamedVolume> {
         self.note_origins(state);
 
-        for volume in &mut self.volumes {
-            let Some(deployment) = state.deployments.get(&volume.deployment) else {
-                continue;
-            };
-            let has = |spec: &crate::manifest::spec::DeploymentSpec| {
-                spec.services.contains_key(&volume.service)
-            };
-            let was_there = deployment.revisions.values().any(|it| has(&it.spec));
-            // A state from an old backup may lack a newer service, which was not removed.
-            volume.is_retired = !has(deployment.spec()) && (was_there || volume.is_retired);
-        }
-        let is_obsolete = |it: &&UnnamedVolume| {
-            let user = state.replica(&it.replica);
-            let is_used = user.is_ok_and(|user| user.node == *node);
-            let deployment = state.deployments.get(&it.deployment);
-            let is_forgotten = deployment.is_some_and(|deployment| {
-                let mut specs = deployment.revisions.values().map(|it| &it.spec);
-                it.is_retired && !specs.any(|spec| spec.services.contains_key(&it.service))
-            });
-            !is_used && (is_forgotten || is_deleted(state, it))
-        };
-        self.volumes.iter().filter(is_obsolete).cloned().collect()
+        let is_closed =
+            |name: &DeploymentName| name.is_preview() && !state.deployments.contains_key(name);
+        let volumes = self.volumes.iter();
+        volumes
+            .filter(|volume| is_closed(&volume.deployment))
+            .cloned()
+            .collect()
     }
 
     /// Removes a volume that no longer exists in Docker from the record.
@@ -424,17 +413,5 @@ fn new(replica: &Replica, path: &str, now: Timestamp) -> UnnamedVolume {
         is_adopted: false,
         replica: replica.id.clone(),
         since: now,
-        is_retired: false,
     }
-}
-
-/// Returns true if the audit log shows that a volume's deployment was deleted. Being absent is not
-/// enough, since the state may have been restored from an older backup.
-fn is_deleted(state: &ClusterState, volume: &UnnamedVolume) -> bool {
-    let events = state.audit.iter().rev();
-    let mut later = events.take_while(|event| event.at >= volume.since);
-    later.any(|event| {
-        let of = event.payload.get("deployment");
-        event.kind == EventType::Delete && of.is_some_and(|of| *of == volume.deployment.as_str())
-    })
 }

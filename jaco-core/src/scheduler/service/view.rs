@@ -15,7 +15,7 @@ use crate::cluster::queries::stranded::{has_slow_engine, runs_behind_slow_engine
 use crate::cluster::state::ClusterState;
 use crate::id::{NodeName, ServiceName};
 use crate::manifest::spec::{Placement, ServiceKind, ServiceSpec};
-use crate::placement::{bind_home, is_misplaced};
+use crate::placement::is_misplaced;
 use crate::scheduler::deployment_plan::{DeploymentPlan, is_gone};
 use crate::scheduler::rollout::Update;
 use crate::scheduler::turns::awaited_service;
@@ -39,8 +39,7 @@ pub(crate) struct ServiceView<'a> {
     pub(super) keeps_data: bool,
     /// True if sidecars share the network of a misplaced replica. They may be what listens there.
     has_sidecars: bool,
-    /// The node that has the service's bind, if replicas elsewhere must move there.
-    bind_home: Option<&'a NodeName>,
+
     /// The identities of the replicas, if several have data.
     lineage: LineageRecord,
     /// The replica with the oldest data, if it has siblings.
@@ -111,7 +110,7 @@ impl<'a> ServiceView<'a> {
             migration,
             keeps_data,
             has_sidecars: false,
-            bind_home: bind_home::meeting_node(plan.state, plan.deployment, (name, spec)),
+
             lineage,
             original: None,
             wanted: converged::wanted(plan.state, spec),
@@ -208,11 +207,9 @@ impl<'a> ServiceView<'a> {
                 || !is_misplaced(&demand, &replica.node, plan.occupancy))
     }
 
-    /// Returns true if a replica's bind is in use on another node, or the volumes of its
-    /// replacement are there.
+    /// Returns true if the volumes of a replica's replacement are on another node.
     pub(super) fn is_away(&self, deployment: &Deployment, replica: &Replica) -> bool {
-        self.bind_home.is_some_and(|home| *home != replica.node)
-            || ties::has_data_elsewhere(self.state, deployment.spec(), self.spec, replica)
+        ties::has_data_elsewhere(self.state, deployment.spec(), self.spec, replica)
     }
 
     /// Returns the number of active replicas on reachable nodes.

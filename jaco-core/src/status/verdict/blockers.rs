@@ -184,7 +184,7 @@ fn canary(deployment: &Deployment, name: &ServiceName, share: u8) -> Description
 fn no_node(state: &ClusterState, deployment: &Deployment, name: &ServiceName) -> Description {
     let service = &deployment.spec().services[name];
 
-    match cluster::queries::per_node_losses::obstacle(state, deployment, (name, service)) {
+    match cluster::queries::lost_volumes::obstacle(state, deployment, (name, service)) {
         Some(message) => (ConditionKind::VolumeLost, message),
         None if let Some(node) = node_without_docker(state, deployment, name) => {
             let reason = explain::no_node(state, deployment, name, service);

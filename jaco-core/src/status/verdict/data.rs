@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use super::model::{ConditionKind, DataProtection, DeploymentCondition, Severity};
-use crate::cluster;
+use crate::placement::volume_group::VolumeGroup;
+
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::queries::lost_volumes;
 use crate::cluster::state::ClusterState;
-use crate::cluster::written_binds::{self, WrittenBind};
-use crate::id::ServiceName;
-use crate::manifest::spec::{ServiceKind, ServiceSpec};
-use crate::placement::bind_home;
+
+use crate::manifest::spec::ServiceKind;
+
 use crate::shell::Suggestion;
 use crate::volumes::view::volume_copies::{self, CopyRow};
 
@@ -32,7 +32,7 @@ pub(super) fn conditions(
     for (volume, node) in lost_volumes::all(state, deployment) {
         let mut services = spec.services.iter();
         let Some((user, _)) =
-            services.find(|service| lost_volumes::is_mounted(deployment, *service, volume))
+            services.find(|(_, service)| lost_volumes::is_mounted(deployment, service, volume))
         else {
             continue;
         };
@@ -51,7 +51,7 @@ pub(super) fn conditions(
 
     conditions.extend(missing_on_nodes(state, deployment));
     conditions.extend(failing_transfers(state, deployment));
-    conditions.extend(split_binds(state, deployment));
+
     conditions
 }
 
@@ -60,11 +60,8 @@ fn missing_on_nodes(state: &ClusterState, deployment: &Deployment) -> Vec<Deploy
     let mut conditions = BTreeMap::new();
 
     for (name, service) in &deployment.spec().services {
-        for (volume, node) in
-            cluster::queries::per_node_losses::awaited(state, deployment, (name, service))
-        {
-            let (problem, advice) =
-                cluster::queries::per_node_losses::describe(state, deployment, &volume, &node);
+        for (volume, node) in lost_volumes::awaited_per_node(state, deployment, (name, service)) {
+            let (problem, advice) = lost_volumes::describe(state, deployment, volume, node);
             let subject = format!("{}/{volume}@{node}", deployment.name);
             let topic = Topic::of(ProblemKind::VolumeLost, &subject);
 
@@ -119,73 +116,11 @@ fn failing_transfers(state: &ClusterState, deployment: &Deployment) -> Vec<Deplo
     conditions
 }
 
-/// Returns a condition for each bind that should be one folder, and differs between two nodes.
-fn split_binds(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentCondition> {
-    let volumes = state.volumes.get(&deployment.name);
-    let mut conditions = BTreeMap::new();
-
-    for (name, service) in &deployment.spec().services {
-        for bind in written_binds::of_service(volumes, deployment, (name, service)) {
-            let target = format!("{}/{}", deployment.name, bind.path);
-            let Some((problem, advice)) = split(state, deployment, (name, service), &bind, &target)
-            else {
-                continue;
-            };
-
-            let topic = Topic::of(ProblemKind::VolumeLost, &target);
-            conditions.insert(
-                target,
-                DeploymentCondition::of_problem(ConditionKind::DataAtRisk, topic, problem, advice),
-            );
-        }
-    }
-    conditions.into_values().collect()
-}
-
-/// Returns the problem and the advice if a service misses some writes to the copy of a bind.
-fn split(
-    state: &ClusterState,
-    deployment: &Deployment,
-    (name, service): (&ServiceName, &ServiceSpec),
-    bind: &WrittenBind<'_>,
-    target: &str,
-) -> Option<(String, String)> {
-    let home = bind.home(service).filter(|_| bind.is_copy)?;
-
-    let is_stuck = bind_home::destination(state, deployment, (name, service)) != Some(home)
-        && deployment
-            .replicas_of(name)
-            .any(|replica| replica.is_serving() && replica.node != *home);
-    if is_stuck {
-        return Some((
-            format!("{name} does not see the writes to {target}, which are on {home}"),
-            format!("let it run on {home}, and move its volumes there"),
-        ));
-    }
-
-    let others = bind.holders.keys().filter(|node| *node != home);
-    let others: Vec<&str> = others.map(|node| node.as_str()).collect();
-    let first = others.first()?;
-    Some((
-        format!(
-            "{target} is in use on {home}, and has other writes on {}",
-            others.join(" and ")
-        ),
-        format!(
-            "after `jaco backup export`, run {remove}",
-            remove = Suggestion::new("jaco volume remove")
-                .arg(target)
-                .option("--node", first)
-        ),
-    ))
-}
-
 pub(super) fn summarize(
     state: &ClusterState,
     deployment: &Deployment,
     conditions: &[DeploymentCondition],
 ) -> DataProtection {
-    let mut policies = deployment.spec().policies.values();
     let lacks_copy = |row: &CopyRow| {
         row.next_backup_at.is_some() && row.backup.is_none()
             || row.standby_seconds.is_some() && row.standby_at.is_none()
@@ -196,7 +131,7 @@ pub(super) fn summarize(
         .any(|condition| condition.kind == ConditionKind::DataAtRisk)
     {
         DataProtection::AtRisk
-    } else if policies.all(|policy| policy.backup.is_none() && policy.standby.is_none()) {
+    } else if VolumeGroup::protected(state, deployment).is_empty() {
         DataProtection::NotConfigured
     } else if volume_copies::rows(state, deployment)
         .iter()

@@ -102,7 +102,7 @@ pub enum ChangeState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DataProtection {
-    /// The files ask for no backup and no standby copy.
+    /// There is no data, or the files turn its copies off.
     NotConfigured,
     /// The first backup or standby copy is not due yet, or is being made.
     AwaitsFirstCopy,

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::instances::{Transition, transition_on_host};
 use super::volumes::record_placement;
-use crate::cluster::host_data::HostDataRecord;
 use crate::cluster::lineage::{LineageRecord, VacantIdentity};
+use crate::cluster::queries::host_data;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::unnamed;
+use crate::cluster::volumes::{Volume, VolumeId};
 use crate::id::ServiceName;
 use crate::manifest::bind_facts::is_generated_hostname;
 use crate::manifest::bundle::Bundle;
@@ -72,18 +73,25 @@ pub(crate) fn record(
     let Some(node) = origin.node.filter(|node| state.nodes.contains_key(node)) else {
         return;
     };
-    let mut host_data = HostDataRecord::of(state, &spec.name);
+
     for (_, service) in spec
         .services
         .iter()
         .filter(|(name, service)| is_new(name) && !service.spans_nodes())
     {
         let mut paths = spec.host_data(service);
-        paths.retain(|path| before.is_none() || host_data.holders(path).is_empty());
-        host_data.add(paths, &node, state.index);
+        paths.retain(|path| {
+            before.is_none() || host_data::holders(state, &spec.name, path).is_empty()
+        });
+        for path in paths {
+            transition_on_host(
+                state,
+                &VolumeId::new(&spec.name, &path, &node),
+                Transition::Accepted,
+            );
+        }
         record_placement(state, &spec.name, &spec.device_volumes(service), &node);
     }
-    state.host_data.insert(spec.name.clone(), host_data);
 }
 
 /// Sends all replicas of a service to the node that has received their anonymous volumes.
@@ -94,16 +102,12 @@ fn reserve_siblings(
     siblings: usize,
     lineage: &mut LineageRecord,
 ) {
-    let holder = state.volumes.get(&spec.name).and_then(|volumes| {
-        let mut holders =
-            unnamed(volumes, service, &spec.services[service]).map(|key| &volumes[key]);
-        holders
-            .next()
-            .filter(|nodes| nodes.len() == 1)?
-            .keys()
-            .next()
-    });
-    let Some(node) = holder else {
+    let mut keys = spec.services[service].unnamed_volumes.values();
+    let volume = keys.find_map(|key| state.volume(&spec.name, &spec.volumes[key].engine_name));
+    let Some(node) = volume
+        .filter(|volume| volume.holders().count() == 1)
+        .and_then(Volume::home)
+    else {
         return;
     };
 

@@ -2,19 +2,19 @@
 
 use std::fmt::Display;
 
-use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, holds, outdated};
+use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, outdated};
+use super::instances::{Transition, change_history, replan, transition};
 use super::transfers::forget_users;
-use super::volumes::{record_bind_owners, record_written_bind};
-use super::{adoption, lost_volumes};
+use super::{losses, names};
 use crate::access::decide::events::record;
-use crate::cluster;
+
 use crate::cluster::audit::EventType;
 use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::queries::generations::is_forgotten;
-use crate::cluster::queries::lost_volumes::{display_key, is_missing};
+use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::{CopyFinding, CopyKind, FormerCopy};
-use crate::cluster::volumes::VolumeId;
+use crate::cluster::volume_copies::{CopyFinding, CopyKind};
+use crate::cluster::volumes::{InstanceState, VolumeId, VolumeLoss};
 use crate::error::Error;
 use crate::id::Identity;
 
@@ -31,44 +31,26 @@ pub(super) fn apply(
     let now = state.clock;
 
     match finding {
-        CopyFinding::BindWritten => record_written_bind(state, id),
-        CopyFinding::BindOwnersSet(owners) => record_bind_owners(state, id, owners),
+        CopyFinding::Located(name) => {
+            require_settled(state, id)?;
+            names::locate(state, id, name)?;
+        }
         CopyFinding::VolumeRejoined => {
-            adoption::take_back(state, id)?;
+            losses::take_back(state, id)?;
             audit(state, id, EventType::VolumeFound, &[]);
         }
-        CopyFinding::VolumeMissing | CopyFinding::VolumeOutdated => {
-            require_settled(state, id)?;
-            adoption::mark_outdated(state, id, *finding == CopyFinding::VolumeOutdated);
-            change(state, deployment, volume, |record| {
-                record.lost_with = Some(node.clone());
-            });
-            forget_users(state, deployment, &[volume]);
-            audit(state, id, EventType::VolumeMissing, &[]);
-        }
-        CopyFinding::PerNodeVolumeMissing => {
-            require_settled(state, id)?;
-            lost_volumes::begin_per_node(state, id);
-            audit(state, id, EventType::VolumeMissing, &[]);
-        }
-        CopyFinding::VolumeReturned
-            if cluster::queries::per_node_losses::is_missing(state, deployment, volume, node) =>
-        {
-            lost_volumes::end_per_node(state, id);
-            audit(state, id, EventType::VolumeFound, &[]);
-        }
-        CopyFinding::VolumeReturned if !holds(state, deployment, volume, node) => {
-            change(state, deployment, volume, |record| {
-                record
-                    .former
-                    .entry(node.clone())
-                    .or_insert(FormerCopy::SetAside);
-            });
+        CopyFinding::VolumeMissing => lose(state, id, VolumeLoss::Missing)?,
+        CopyFinding::VolumeOutdated => lose(state, id, VolumeLoss::Outdated)?,
+        CopyFinding::PerNodeVolumeMissing => lose(state, id, VolumeLoss::MissingPerNode)?,
+        // Another node has taken over while it was missing.
+        CopyFinding::VolumeReturned if !state.holds(deployment, volume, node) => {
+            transition(state, id, Transition::Replaced);
         }
         CopyFinding::VolumeReturned => {
             require_settled(state, id)?;
-            if is_missing(state, deployment, volume) {
-                change(state, deployment, volume, |record| record.lost_with = None);
+            if let Some(InstanceState::Lost(_)) = state.instance(deployment, volume, node) {
+                transition(state, id, Transition::Accepted);
+                replan(state, deployment);
                 audit(state, id, EventType::VolumeFound, &[]);
             }
         }
@@ -89,7 +71,9 @@ pub(super) fn apply(
         }),
         CopyFinding::VolumeMarked => {
             require_settled(state, id)?;
-            adoption::record_mark(state, id);
+            change_history(state, deployment, volume, |history| {
+                history.marked_by = Some(node.clone());
+            });
         }
         CopyFinding::BackupFound(snapshot) => {
             require_settled(state, id)?;
@@ -126,10 +110,23 @@ pub(super) fn apply(
     Ok(())
 }
 
+fn lose(state: &mut ClusterState, id: &VolumeId, loss: VolumeLoss) -> Result<(), Error> {
+    require_settled(state, id)?;
+
+    if loss == VolumeLoss::MissingPerNode {
+        losses::begin_per_node(state, id);
+    } else {
+        transition(state, id, Transition::Lost(loss));
+        forget_users(state, &id.deployment, &[&id.volume]);
+    }
+    audit(state, id, EventType::VolumeMissing, &[]);
+    Ok(())
+}
+
 /// Fails unless the node holds the volume, and no transfer is replacing it.
 fn require_settled(state: &ClusterState, id: &VolumeId) -> Result<(), Error> {
     let transfer = state.volume_copies.transfer(&id.deployment, &id.volume);
-    if transfer.is_some() || !holds(state, &id.deployment, &id.volume, &id.node) {
+    if transfer.is_some() || !state.holds(&id.deployment, &id.volume, &id.node) {
         return Err(outdated());
     }
     Ok(())

@@ -7,7 +7,7 @@ use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{CopyRecord, TransferKind};
 use crate::error::{Error, ErrorCode, ErrorKind};
-use crate::id::{DeploymentName, NodeName};
+use crate::id::DeploymentName;
 use crate::time::Timestamp;
 
 /// Standby copies and transfers are retried sooner, since data or a service depends on them.
@@ -36,15 +36,6 @@ pub(super) fn failure(
         next_attempt_at: now + backoff.delay(attempts),
         is_damage: false,
     }
-}
-
-pub(super) fn holds(
-    state: &ClusterState,
-    deployment: &DeploymentName,
-    volume: &str,
-    node: &NodeName,
-) -> bool {
-    state.holders(deployment, volume).any(|it| it == node)
 }
 
 /// Updates the record of a volume. Empty records are not stored.

@@ -1,14 +1,13 @@
 //! Records and forgets the nodes of host data.
 
-use std::sync::Arc;
-
+use super::instances::{Transition, replan, transition_on_host};
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Phase, Replica, ReplicaState};
-use crate::cluster::host_data::HostDataRecord;
-use crate::cluster::queries::host_data::of_replica;
+use crate::cluster::queries::host_data::{holders, of_replica};
 use crate::cluster::state::ClusterState;
+use crate::cluster::volumes::VolumeId;
 use crate::error::{Error, ErrorKind};
 use crate::id::{DeploymentName, Identity};
 use crate::manifest::storage::overlaps;
@@ -36,13 +35,17 @@ fn record_use(state: &mut ClusterState, replica: &Replica) {
     };
 
     let paths = of_replica(deployment, replica);
-    if paths.is_empty() || replica.observed.container_id.is_none() {
+    if replica.observed.container_id.is_none() {
         return;
     }
 
-    let mut record = state.host_data.get(name).cloned().unwrap_or_default();
-    record.add(paths, &replica.node, state.index);
-    state.host_data.insert(name.clone(), record);
+    for path in paths {
+        transition_on_host(
+            state,
+            &VolumeId::new(name, &path, &replica.node),
+            Transition::Mounted,
+        );
+    }
 }
 
 pub(crate) fn forget(
@@ -53,20 +56,21 @@ pub(crate) fn forget(
 ) -> Applied {
     require_unused(state, name, path)?;
 
-    let mut known = HostDataRecord::of(state, name);
-    if known.holders(path).is_empty() {
+    let mut known = state.volumes.get(name).cloned().unwrap_or_default();
+    known.retain(|_, volume| !volume.is_managed());
+    if holders(state, name, path).is_empty() {
         let message = format!("no node is recorded for {path:.200} of {name}");
-        let paths = Vec::from_iter(known.places.into_keys());
+        let paths = Vec::from_iter(known.into_keys());
         return Err(Error::invalid("volume", message).with("recorded", paths.join(", ")));
     }
 
-    known.places.retain(|other, _| !overlaps(path, other));
-    state.host_data.insert(name.clone(), known);
-
-    // The planner looks only at deployments that have changed.
-    if let Some(deployment) = state.deployments.get_mut(name) {
-        Arc::make_mut(deployment).ground = state.index;
+    for (part, volume) in known.iter().filter(|(other, _)| overlaps(path, other)) {
+        for node in volume.instances.keys() {
+            transition_on_host(state, &VolumeId::new(name, part, node), Transition::Removed);
+        }
     }
+
+    replan(state, name);
     record(
         state,
         by,

@@ -21,7 +21,7 @@ pub(super) fn vacate(state: &mut ClusterState, replica: &Replica) {
         // The former address of an only replica leads to its replacement, and holds connections
         // until that is ready.
         let mut addresses = replica.addresses.clone();
-        if !replica.is_stopped() || !has_distinct_replicas(state, deployment, &replica.service) {
+        if !replica.is_stopped() || !has_distinct_replicas(deployment, &replica.service) {
             addresses.clear();
         }
 

@@ -1,6 +1,5 @@
 //! Decides the effect of the commands about volumes, their copies and migrations.
 
-pub(crate) mod adoption;
 pub(crate) mod backups;
 pub(crate) mod compose_origin;
 mod copy_findings;
@@ -8,7 +7,6 @@ pub(crate) mod copy_records;
 pub(crate) mod hooks;
 pub(crate) mod host_data;
 pub(crate) mod lineage;
-pub(crate) mod lost_volumes;
 pub(crate) mod records;
 pub(crate) mod replaced_data;
 pub(crate) mod retries;
@@ -16,3 +14,7 @@ pub(crate) mod transfers;
 pub(crate) mod update_data;
 pub(crate) mod volume_copies;
 pub(crate) mod volumes;
+
+pub(crate) mod instances;
+pub(crate) mod losses;
+pub(crate) mod names;

@@ -152,6 +152,14 @@ pub(crate) fn prune_revisions(state: &mut ClusterState, name: &DeploymentName) {
                 .any(|it| it.revision == *number)
             || deployment.rollouts.values().any(rolled_from)
             || deployment.ran_whole == Some(*number)
+            || state.managed_volumes(name).any(|(volume, record)| {
+                record.history.files_of == Some(*number)
+                    && deployment
+                        .spec()
+                        .volumes
+                        .values()
+                        .any(|used| used.engine_name == volume)
+            })
     };
     let lasting = deployment.lasting_revisions();
     let is_lasting = |number: &u64| lasting.contains(number);
@@ -167,5 +175,4 @@ pub(crate) fn prune_revisions(state: &mut ClusterState, name: &DeploymentName) {
         Arc::make_mut(&mut deployment).revisions.remove(&number);
     }
     state.deployments.insert(name.clone(), deployment);
-    volumes::forget_unnamed(state, name);
 }

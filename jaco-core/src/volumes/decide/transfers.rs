@@ -6,9 +6,10 @@
 
 use std::sync::Arc;
 
-use super::copy_records::{URGENT_BACKOFF, change, failure, holds, outdated};
+use super::copy_records::{URGENT_BACKOFF, change, failure, outdated};
+use super::instances::{Transition, change_history, transition};
 use super::records::{change_replica, forget_replica, retire_replica};
-use super::{adoption, replaced_data, update_data, volumes};
+use super::{replaced_data, update_data, volumes};
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Phase, Replica};
@@ -16,10 +17,8 @@ use crate::cluster::node::NodeCondition;
 use crate::cluster::queries::lost_volumes::is_missing;
 use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::{
-    Arrival, FormerCopy, SnapshotIds, Transfer, TransferKind, TransferStage,
-};
-use crate::cluster::volumes::unnamed;
+use crate::cluster::volume_copies::{Arrival, SnapshotIds, Transfer, TransferKind, TransferStage};
+use crate::cluster::volumes::{InstanceState, VolumeId, VolumeLoss};
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, NodeName};
 
@@ -64,7 +63,7 @@ pub(crate) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> 
             } else {
                 !is_unreachable
             };
-            is_expected && new.names().any(|name| holds(state, deployment, name, from))
+            is_expected && new.names().any(|name| state.holds(deployment, name, from))
         }
     };
     let is_recorded = |(volume, id): (&String, &String)| {
@@ -172,16 +171,11 @@ fn record_loss(state: &mut ClusterState, transfer: &Transfer) {
     forget_users(state, deployment, &names);
 
     for volume in names {
-        let record = state.volume_copies.record(deployment, volume);
-        let removed = record.and_then(|record| record.lost_with.as_ref());
-        let lost_with = removed.or(transfer.from.as_ref()).unwrap_or(to).clone();
-
-        if lost_with != *to {
-            volumes::change(state, deployment, |name, node| name != volume || node != to);
-        }
-        change(state, deployment, volume, |record| {
-            record.lost_with = Some(lost_with);
-        });
+        let event = match state.loss(deployment, volume) {
+            Some((node, _)) if node != to => Transition::Removed,
+            _ => Transition::Lost(VolumeLoss::Missing),
+        };
+        transition(state, &VolumeId::new(deployment, volume, to), event);
     }
 }
 
@@ -336,23 +330,10 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
         }
     }
     let names: Vec<String> = transfer.names().map(str::to_owned).collect();
-    let mut missing = names.clone();
-    missing.retain(|name| is_missing(state, deployment, name));
-
-    volumes::change(state, deployment, |name, _| !names.contains(name));
-    volumes::record_placement(state, deployment, &names, to);
-    if replaces_lost_node(transfer) {
-        restart_unnamed(state, transfer);
+    for volume in &names {
+        hand_over(state, transfer, volume);
     }
 
-    let from = transfer.from.iter();
-    let from = from
-        .filter(|it| *it != to)
-        .find(|it| state.nodes.contains_key(*it));
-    let former = match transfer.kind {
-        TransferKind::Move => FormerCopy::Moved,
-        TransferKind::Promotion | TransferKind::Restore => FormerCopy::SetAside,
-    };
     let arrival = Arrival {
         transfer: id,
         kind: transfer.kind,
@@ -367,49 +348,70 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
         }
 
         change(state, deployment, volume, |record| {
-            record.former.remove(to);
-            if !missing.contains(volume) {
-                record
-                    .former
-                    .extend(from.map(|node| (node.clone(), former)));
-            }
-            (record.standby, record.lost_with, record.abandoned) = (None, None, None);
+            (record.standby, record.abandoned) = (None, None);
             record.failures.clear();
             record.arrival = Some(arrival);
         });
     }
     state.volume_copies.transfers.remove(&id);
     state.ground = state.index;
-    adoption::after_transfer(state, transfer);
+
     replaced_data::after_transfer(state, transfer);
     update_data::after_transfer(state, transfer);
     audit(state, &Identity::system(), transfer, "completed");
 }
 
-/// Assigns the unnamed volumes of the restored services to the new node as well, where they start
-/// empty. Those services would otherwise wait for the lost node.
-fn restart_unnamed(state: &mut ClusterState, transfer: &Transfer) {
+/// Makes the target of a transfer the only holder of a volume.
+fn hand_over(state: &mut ClusterState, transfer: &Transfer, volume: &str) {
     let name = &transfer.deployment;
-    let (Some(deployment), Some(held)) = (state.deployments.get(name), state.volumes.get(name))
-    else {
-        return;
-    };
+    transition(
+        state,
+        &VolumeId::new(name, volume, &transfer.to),
+        Transition::Accepted,
+    );
 
-    let mut known = held.clone();
-    let lost = state.volume_copies.records.get(name).into_iter().flatten();
-    for (key, _) in lost.filter(|(_, record)| record.lost_with.is_some()) {
-        known.entry(key.clone()).or_default();
+    let instances = state
+        .volume(name, volume)
+        .map(|volume| volume.instances.clone());
+    for (node, instance) in instances.into_iter().flatten() {
+        let event = match instance.state {
+            _ if node == transfer.to => continue,
+            InstanceState::Moved | InstanceState::SetAside => continue,
+            // Its node reports it if it returns.
+            InstanceState::Lost(_) => Transition::Removed,
+            _ if transfer.kind == TransferKind::Move && transfer.from.as_ref() == Some(&node) => {
+                Transition::MovedAway
+            }
+            _ => Transition::Replaced,
+        };
+        transition(state, &VolumeId::new(name, volume, &node), event);
     }
 
-    let spec = deployment.spec();
-    let services = transfer.volumes.keys().flat_map(|key| spec.mounting(key));
-    let keys = services.flat_map(|(name, service)| unnamed(&known, name, service));
-    let keys: Vec<String> = keys.map(str::to_owned).collect();
+    // Older data has the project's files of its own time.
+    let mut revisions = state
+        .deployments
+        .get(name)
+        .into_iter()
+        .flat_map(|deployment| deployment.revisions.values());
+    let revision = transfer
+        .data_at
+        .and_then(|at| revisions.rfind(|revision| revision.at <= at));
+    let files_of = revision.map(|revision| revision.number);
 
-    volumes::record_placement(state, name, &keys, &transfer.to);
-    for key in &keys {
-        change(state, name, key, |record| record.lost_with = None);
-    }
+    let now = state.clock;
+    change_history(state, name, volume, |history| {
+        history.marked_by = None;
+        history.files_of = history
+            .files_of
+            .map(|own| files_of.map_or(own, |older| older.min(own)));
+
+        // The snapshot of a restore outranks all backups up to now.
+        if let Some(snapshot) = transfer.snapshots.get(volume)
+            && transfer.kind == TransferKind::Restore
+        {
+            history.restored = Some((snapshot.clone(), now));
+        }
+    });
 }
 
 fn audit(state: &mut ClusterState, by: &Identity, transfer: &Transfer, outcome: &str) {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use super::copy_records::change;
 use crate::cluster::deployment::{Deployment, Replica};
-use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, HookRun};
 use crate::cluster::volume_copies::{CopyKind, Transfer, TransferStage, VolumeSnapshot};
+use crate::cluster::volumes::InstanceState;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, HookKind, ServiceName};
-use crate::manifest::spec::{DeploymentSpec, ServiceKind, ServiceSpec};
+use crate::manifest::spec::{DeploymentSpec, ServiceKind};
+use crate::placement::volume_group::VolumeGroup;
 
 /// Number of snapshots of updates that retention distinguishes from scheduled backups.
 const KNOWN_SNAPSHOTS: usize = 512;
@@ -55,10 +56,9 @@ pub(crate) fn begin(
         .iter()
         .any(|run| run.kind == HookKind::PreStart && run.number > previous.last_one_off);
     let is_midway = !is_replacement && !previous.update().has_passed();
-    let mut pending = saved_volumes(state, spec);
-    pending.retain(|volume| !awaits_first_container(state, previous, volume));
+    let pending = saved_volumes(state, spec);
     let is_risky = has_new_step
-        || !deployment.is_rollback_on_newer_data() && may_convert_data(spec, &base.spec);
+        || !deployment.is_rollback_on_newer_data() && may_convert_data(state, spec, &base.spec);
     if pending.is_empty() || is_midway || !is_risky {
         return Ok(None);
     }
@@ -86,11 +86,11 @@ pub(crate) fn begin_after_deletion(
         let record = state.volume_copies.record(&spec.name, volume);
 
         (base.is_some() || record.is_some_and(|record| record.backup.is_some()))
-            && record.is_none_or(|record| record.lost_with.is_none())
+            && state.loss(&spec.name, volume).is_none()
             && state.volume_copies.transfer(&spec.name, volume).is_none()
     });
     let is_risky = hooks.iter().any(|run| run.kind == HookKind::PreStart)
-        || base.is_none_or(|base| may_convert_data(spec, &deployment.revisions[&base].spec));
+        || base.is_none_or(|base| may_convert_data(state, spec, &deployment.revisions[&base].spec));
 
     (is_risky && deployment.revision().is_update() && !pending.is_empty()).then(|| DataStage {
         base: base.unwrap_or_default(),
@@ -133,14 +133,17 @@ pub(crate) fn changed_services(
 }
 
 /// Returns true if a job runs again, or a service with data gets another image.
-fn may_convert_data(new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
+fn may_convert_data(state: &ClusterState, new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
     new.services.iter().any(|(name, service)| {
         let old_image = old.services.get(name).map(|old| old.container.reference());
 
         match service.kind {
             ServiceKind::Job => service.replicas > 0 && new.changes_service(old, name),
             ServiceKind::Service => {
-                service.backup_on_update && old_image != Some(service.container.reference())
+                service
+                    .volume_keys()
+                    .any(|key| state.saves_before_update(new, key))
+                    && old_image != Some(service.container.reference())
             }
         }
     })
@@ -148,40 +151,18 @@ fn may_convert_data(new: &DeploymentSpec, old: &DeploymentSpec) -> bool {
 
 /// Returns the Docker names of the existing volumes that `on_update` covers.
 pub(crate) fn saved_volumes(state: &ClusterState, spec: &DeploymentSpec) -> BTreeSet<String> {
-    spec.services
-        .values()
-        .filter(|service| service.backup_on_update)
-        .flat_map(ServiceSpec::volume_keys)
-        .filter(|key| {
-            spec.policies
-                .get(*key)
-                .is_some_and(|policy| policy.backup.is_some())
-        })
-        .filter_map(|key| Some(spec.volumes.get(key)?.engine_name.clone()))
-        .filter(|volume| state.holders(&spec.name, volume).next().is_some())
-        .collect()
-}
-
-/// Returns true for a volume that has a node, but may not exist: no container has had it, as after
-/// a mistyped image. Its snapshot would fail, and block the correction.
-fn awaits_first_container(state: &ClusterState, deployment: &Deployment, volume: &str) -> bool {
-    let healthy = deployment
-        .ran_whole
-        .and_then(|number| deployment.revisions.get(&number));
-    let mut used_before = healthy
+    VolumeGroup::all(spec)
         .iter()
-        .flat_map(|revision| revision.spec.volumes.values());
-    let record = state.volume_copies.record(&deployment.name, volume);
-    let mut users = deployment
-        .replicas
-        .values()
-        .filter(|replica| mounts_volume(deployment, replica, volume))
-        .peekable();
-
-    used_before.all(|used| used.engine_name != volume)
-        && record.is_none_or(|record| record.backup.is_none())
-        && users.peek().is_some()
-        && users.all(|user| user.observed.container_id.is_none())
+        .flat_map(|group| &group.volumes)
+        .filter(|(key, _)| state.saves_before_update(spec, key))
+        .map(|(_, volume)| volume.engine_name.clone())
+        .filter(|volume| {
+            state.holders(&spec.name, volume).any(|node| {
+                // A volume that no container has had, as after a mistyped image, has nothing to save.
+                state.instance(&spec.name, volume, node) != Some(InstanceState::Planned)
+            })
+        })
+        .collect()
 }
 
 /// Records a backup that began at `index`, if the current revision waits for it.

@@ -1,11 +1,11 @@
 //! Records the backups and standby copies of volumes.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, holds, outdated};
-use super::{copy_findings, transfers, update_data};
+use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, outdated};
+use super::instances::{Transition, transition};
+use super::{copy_findings, losses, transfers, update_data};
 use crate::access::decide::events::record;
 use crate::backoff::Backoff;
 use crate::cluster::audit::EventType;
@@ -14,9 +14,9 @@ use crate::cluster::node::Node;
 use crate::cluster::queries::lost_volumes::is_missing;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{
-    CopyEvent, CopyKind, CopyRecord, CopyStep, FormerCopy, StandbyCopy, Transfer,
+    CopyEvent, CopyKind, CopyRecord, CopyStep, StandbyCopy, Transfer,
 };
-use crate::cluster::volumes::VolumeId;
+use crate::cluster::volumes::{InstanceState, VolumeId};
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, NodeName};
 use crate::placement::volume_group::VolumeGroup;
@@ -31,7 +31,7 @@ pub(crate) fn step(state: &mut ClusterState, by: &Identity, step: &CopyStep) -> 
             let old = state.volume_copies.store.replace(store.clone());
             let place = store.destination.to_string();
             let has_moved = old.is_some_and(|old| old.destination.to_string() != place);
-            change_all(state, |_, _, record| {
+            change_all(state, |record| {
                 record.failures.retain(|kind, _| *kind == CopyKind::Standby);
                 if has_moved {
                     forget_backups(record);
@@ -50,8 +50,11 @@ pub(crate) fn step(state: &mut ClusterState, by: &Identity, step: &CopyStep) -> 
                 if is_gone || is_missing(state, deployment, volume) {
                     return Err(outdated());
                 }
+                if state.loss(deployment, volume).is_some() {
+                    losses::forget_lost(state, deployment, volume);
+                }
                 change(state, deployment, volume, |record| {
-                    (record.requested, record.lost_with) = (Some(index), None);
+                    record.requested = Some(index);
                     record.failures.retain(|kind, _| *kind == CopyKind::Standby);
                 });
             }
@@ -116,7 +119,7 @@ fn report(
             for (volume, copy) in copies {
                 // A promotion may be reading the recorded snapshot, which this one would replace.
                 let is_free = state.volume_copies.transfer(deployment, volume).is_none();
-                if !is_free || copy.from != *node || !holds(state, deployment, volume, node) {
+                if !is_free || copy.from != *node || !state.holds(deployment, volume, node) {
                     return Err(outdated());
                 }
                 if is_overtaken(state, deployment, volume, copy) {
@@ -167,19 +170,21 @@ fn report(
             outcome,
         } => transfers::end_stage(state, node, *transfer, *stage, outcome)?,
         CopyEvent::Found { volume, finding } => {
-            let id = VolumeId {
-                deployment: deployment.clone(),
-                volume: volume.clone(),
-                node: node.clone(),
-            };
+            let id = VolumeId::new(deployment, volume, node);
             copy_findings::apply(state, &id, finding)?;
         }
-        CopyEvent::MovedRemoved { volume } => change(state, deployment, volume, |record| {
-            (record.former).retain(|it, copy| it != node || *copy != FormerCopy::Moved);
-        }),
+        CopyEvent::MovedRemoved { volume } => {
+            if state.instance(deployment, volume, node) == Some(InstanceState::Moved) {
+                transition(
+                    state,
+                    &VolumeId::new(deployment, volume, node),
+                    Transition::Removed,
+                );
+            }
+        }
         CopyEvent::StandbyEnded { volume } => {
             let has_volume =
-                holds(state, deployment, volume, node) && !is_missing(state, deployment, volume);
+                state.holds(deployment, volume, node) && !is_missing(state, deployment, volume);
             change(state, deployment, volume, |record| {
                 record
                     .standby
@@ -199,7 +204,7 @@ fn require_holder<'a>(
     volumes: impl IntoIterator<Item = &'a String>,
 ) -> Result<(), Error> {
     let mut volumes = volumes.into_iter();
-    if !volumes.any(|volume| holds(state, deployment, volume, node)) {
+    if !volumes.any(|volume| state.holds(deployment, volume, node)) {
         return Err(outdated());
     }
     Ok(())
@@ -227,10 +232,10 @@ fn is_fenced(
     is_guarded && has_waited || promotion.from.as_ref() == Some(node)
 }
 
-fn change_all(state: &mut ClusterState, each: impl Fn(&DeploymentName, &str, &mut CopyRecord)) {
+fn change_all(state: &mut ClusterState, each: impl Fn(&mut CopyRecord)) {
     for (deployment, records) in &state.volume_copies.records.clone() {
         for volume in records.keys() {
-            change(state, deployment, volume, |it| each(deployment, volume, it));
+            change(state, deployment, volume, &each);
         }
     }
 }
@@ -245,22 +250,14 @@ pub(crate) fn after_replacement(state: &mut ClusterState, id: &VolumeId) {
     }
     let is_gone = state.holders(deployment, volume).next().is_none();
     let is_unused = is_gone && !state.deployments.contains_key(deployment);
-    let starts_over = is_gone;
     change(state, deployment, volume, |record| {
-        if record.former.remove(&id.node).is_none() {
-            record.standby.take_if(|copy| copy.from == id.node);
-            record.lost_with = None;
-            if starts_over {
-                // The store's backups are those of another volume now, and hold the schedule.
-                (record.backup, record.tested, record.arrival) = (None, None, None);
-                record.standby = None;
-            }
-        }
+        record.standby.take_if(|copy| copy.from == id.node);
         if is_unused {
-            *record = CopyRecord {
-                former: std::mem::take(&mut record.former),
-                ..CopyRecord::default()
-            };
+            *record = CopyRecord::default();
+        } else if is_gone {
+            // The store's backups are those of another volume now, and hold the schedule.
+            (record.backup, record.tested, record.arrival) = (None, None, None);
+            record.standby = None;
         }
     });
 }
@@ -272,9 +269,9 @@ pub(crate) fn before_node_removal(state: &mut ClusterState, node: &Node) {
     transfers::before_node_removal(state, gone);
     let lost_at = node.unreachable_since.unwrap_or(state.clock);
     let before = state.clone();
-    let mut lost = BTreeSet::new();
+
     for deployment in before.deployments.values() {
-        for group in VolumeGroup::protected(deployment) {
+        for group in VolumeGroup::protected(&before, deployment) {
             if group.holder(&before) != Some(gone) {
                 continue;
             }
@@ -282,24 +279,16 @@ pub(crate) fn before_node_removal(state: &mut ClusterState, node: &Node) {
             if copies.any(|(name, it)| before.volume_copies.transfer(name, it).is_some()) {
                 continue;
             }
-            let is_recent = group.has_recent_standby(&before, lost_at);
-            match promotion(&before, &group) {
-                Ok(transfer) if is_recent => transfers::start(state, &Identity::system(), transfer),
-                _ => lost.extend(
-                    group
-                        .names()
-                        .map(|name| (&deployment.name, name.to_owned())),
-                ),
+            if group.has_recent_standby(&before, lost_at)
+                && let Ok(transfer) = promotion(&before, &group)
+            {
+                transfers::start(state, &Identity::system(), transfer);
             }
         }
     }
     transfers::forget_source(state, gone);
-    change_all(state, |deployment, volume, record| {
-        record.former.remove(gone);
+    change_all(state, |record| {
         record.standby.take_if(|copy| copy.node == *gone);
-        if record.backup.is_some() && lost.contains(&(deployment, volume.to_owned())) {
-            record.lost_with = Some(gone.clone());
-        }
     });
 }
 

@@ -1,157 +1,124 @@
-//! Tracks which nodes hold the volumes of each deployment.
+//! Records the use of volumes by replicas, and their removal or replacement by operators.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::copy_records;
+use super::instances::{Transition, change_history, replan, transition};
+use super::{losses, replaced_data, volume_copies};
 use crate::access::decide::events::record;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::Replica;
-use crate::cluster::queries::volume_users::{unnamed_keys, volume_users};
+use crate::cluster::deployment::{Phase, Replica};
+use crate::cluster::queries::volume_users::{mounted_volumes, volume_users};
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::{VolumeAccess, VolumeId};
-use crate::cluster::written_binds;
+use crate::cluster::volumes::{InstanceState, VolumeAccess, VolumeId, VolumeSource};
 use crate::error::{Error, ErrorCode, ErrorKind};
-use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName, is_dns_label};
-use crate::manifest::bind_facts::FileOwners;
+use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, is_dns_label};
 use crate::manifest::bounds::MAX_FILLED_VOLUMES;
-use crate::manifest::managed_volumes::of_service;
 
-/// Records that `node` holds the named volumes of a deployment.
+/// Assigns volumes of a deployment to a node.
 pub(crate) fn record_placement(
     state: &mut ClusterState,
     deployment: &DeploymentName,
     names: &[String],
     node: &NodeName,
 ) {
-    if names.is_empty() {
-        return;
-    }
-    let mut volumes = state.volumes.get(deployment).cloned().unwrap_or_default();
     for name in names {
-        let nodes = volumes.entry(name.clone()).or_default();
-        nodes.insert(node.clone(), state.index);
+        transition(
+            state,
+            &VolumeId::new(deployment, name, node),
+            Transition::Placed,
+        );
     }
-    state.volumes.insert(deployment.clone(), volumes);
 }
 
-/// Records that a replica used its volumes until now, so no copy on another node is newer.
+/// Records that the container of a replica has its volumes, and the files of its binds.
+pub(crate) fn record_mounts(state: &mut ClusterState, before: &Replica, replica: &Replica) {
+    let container = &replica.observed.container_id;
+    if container.is_none()
+        || *container == before.observed.container_id
+        || replica.phase != Phase::Active
+    {
+        return;
+    }
+
+    let name = &replica.deployment;
+    let deployment = Arc::clone(&state.deployments[name]);
+    for volume in mounted_volumes(&deployment, replica) {
+        transition(
+            state,
+            &VolumeId::new(name, volume, &replica.node),
+            Transition::Mounted,
+        );
+
+        if state
+            .volume(name, volume)
+            .is_some_and(|volume| volume.source == VolumeSource::Bind)
+        {
+            change_history(state, name, volume, |history| {
+                history.files_of = Some(replica.revision);
+            });
+        }
+    }
+}
+
+/// Records that a replica used its volumes until now, so no instance on another node is newer.
 pub(super) fn record_last_use(state: &mut ClusterState, replica: &Replica) {
-    let Some(deployment) = state.deployments.get(&replica.deployment) else {
+    let name = &replica.deployment;
+    let Some(deployment) = state.deployments.get(name).cloned() else {
         return;
     };
-    let revision = deployment.revisions.get(&replica.revision);
-    let service = deployment.service_of(replica);
-    let (Some(revision), Some(service)) = (revision, service) else {
-        return;
-    };
-    let named = of_service(&revision.spec, service).map(str::to_owned);
-    let names: Vec<String> = named.chain(unnamed_keys(replica)).collect();
-    let Some(volumes) = state.volumes.get_mut(&replica.deployment) else {
-        return;
-    };
-    for name in names {
-        let nodes = volumes.get_mut(&name);
-        if let Some(index) = nodes.and_then(|nodes| nodes.get_mut(&replica.node)) {
-            *index = state.index;
-        }
+
+    for volume in mounted_volumes(&deployment, replica) {
+        transition(
+            state,
+            &VolumeId::new(name, volume, &replica.node),
+            Transition::Released,
+        );
     }
 }
 
-/// Records the anonymous volumes that a node created for a replica.
-pub(crate) fn record_unnamed(state: &mut ClusterState, replica: &Replica) {
-    let known = state.volumes.get(&replica.deployment);
-    let is_known = |key: &String| {
-        let nodes = known.and_then(|volumes| volumes.get(key));
-        nodes.is_some_and(|nodes| nodes.contains_key(&replica.node))
-    };
-    let new: Vec<String> = unnamed_keys(replica).filter(|key| !is_known(key)).collect();
-    record_placement(state, &replica.deployment, &new, &replica.node);
-}
-
-/// Records the first write to a node's copy of a bind. A repeated report keeps its rank.
-pub(super) fn record_written_bind(state: &mut ClusterState, id: &VolumeId) {
-    let is_known = state
-        .holders(&id.deployment, &id.volume)
-        .any(|node| *node == id.node);
-    if is_known {
-        return;
-    }
-
-    record_placement(
-        state,
-        &id.deployment,
-        std::slice::from_ref(&id.volume),
-        &id.node,
-    );
-
-    // The node has joined again, with the copy that was lost with it.
-    copy_records::change(state, &id.deployment, &id.volume, |record| {
-        record.lost_with.take_if(|node| *node == id.node);
-    });
-    if let Some(deployment) = state.deployments.get_mut(&id.deployment) {
-        Arc::make_mut(deployment).ground = state.index;
-    }
-}
-
-/// Replaces the owners of a bind, and drops those of the binds that no revision has.
-pub(super) fn record_bind_owners(state: &mut ClusterState, id: &VolumeId, owners: &FileOwners) {
-    let Some(deployment) = state.deployments.get(&id.deployment) else {
-        return;
-    };
-    let binds: BTreeSet<String> = deployment
-        .revisions
-        .values()
-        .flat_map(|revision| revision.bundle.binds.keys())
-        .map(|path| written_binds::volume_name(&id.deployment, path))
-        .collect();
-
-    let name = &id.deployment;
-    let mut record = state.bind_owners.get(name).cloned().unwrap_or_default();
-    record.binds.insert(id.volume.clone(), owners.clone());
-    record
-        .binds
-        .retain(|bind, owners| !owners.is_empty() && (*bind == id.volume || binds.contains(bind)));
-
-    state.bind_owners.insert(name.clone(), record);
-}
-
-/// Drops the anonymous volumes of services that are in no revision. Their nodes then remove them.
-pub(crate) fn forget_unnamed(state: &mut ClusterState, name: &DeploymentName) {
-    let services: BTreeSet<ServiceName> = match state.deployments.get(name) {
-        Some(deployment) => {
-            let specs = deployment.revisions.values().map(|revision| &revision.spec);
-            specs
-                .flat_map(|spec| spec.services.keys().cloned())
-                .collect()
-        }
-        None => BTreeSet::new(),
-    };
-    change(state, name, |key, _| {
-        let service = key.split_once(':').map(|(service, _)| service);
-        service.is_none_or(|service| services.contains(service))
-    });
-}
-
-/// Records whether a node holds a volume.
+/// Records that an operator has filled a node's volume from an archive, or has removed it.
 ///
 /// # Errors
 ///
 /// `node_not_found`.
 pub(crate) fn hold(state: &mut ClusterState, id: &VolumeId, is_held: bool) -> Applied {
     state.node(&id.node)?;
-    if is_held {
-        record_placement(
-            state,
-            &id.deployment,
-            std::slice::from_ref(&id.volume),
-            &id.node,
-        );
-    } else {
-        change(state, &id.deployment, |name, node| {
-            *name != id.volume || *node != id.node
+    let recorded = &id.recorded(state);
+    let (deployment, volume) = (&recorded.deployment, &recorded.volume);
+
+    // Such data is not the current one, so its removal does not accept a loss on another node.
+    let is_bystander = state
+        .instance(deployment, volume, &id.node)
+        .is_some_and(|instance| {
+            let loss = state.loss(deployment, volume);
+            matches!(instance, InstanceState::SetAside | InstanceState::Moved)
+                || instance.is_held() && loss.is_some_and(|(node, _)| *node != id.node)
         });
+
+    transition(
+        state,
+        id,
+        if is_held {
+            Transition::Accepted
+        } else {
+            Transition::Removed
+        },
+    );
+    replan(state, deployment);
+    if is_bystander && !is_held {
+        return Ok(Outcome::Done);
     }
+
+    losses::forget_lost(state, deployment, volume);
+    let holders = Vec::from_iter(state.holders(deployment, volume).cloned());
+    change_history(state, deployment, volume, |history| {
+        history
+            .marked_by
+            .take_if(|node| *node == id.node || !holders.contains(node));
+        history.files_of = None;
+    });
+    replaced_data::after_hold(state, recorded, is_held);
+    volume_copies::after_replacement(state, recorded);
     Ok(Outcome::Done)
 }
 
@@ -190,7 +157,11 @@ pub(crate) fn admit(
             .of_kind(ErrorKind::InUse)
             .with("used_by", users));
     }
-    if access != VolumeAccess::Remove && state.volume_copies.is_locked(&id.deployment, &id.volume) {
+    if access != VolumeAccess::Remove
+        && state
+            .volume_copies
+            .is_locked(&id.deployment, &id.recorded(state).volume)
+    {
         let message = format!(
             "volume {} is being replaced by a copy; see `jaco volume status`",
             id.volume
@@ -234,31 +205,4 @@ fn check_restore_target(state: &ClusterState, id: &VolumeId) -> Result<(), Error
     let message =
         format!("{MAX_FILLED_VOLUMES} volumes belong to no deployment; remove some first");
     refuse("volume", message)
-}
-
-/// Drops the volumes of a removed node, whose data is lost to the cluster.
-pub(crate) fn forget_node(state: &mut ClusterState, gone: &NodeName) {
-    let deployments: Vec<DeploymentName> = state.volumes.keys().cloned().collect();
-    for deployment in deployments {
-        change(state, &deployment, |_, node| node != gone);
-    }
-}
-
-pub(super) fn change(
-    state: &mut ClusterState,
-    deployment: &DeploymentName,
-    stays: impl Fn(&String, &NodeName) -> bool,
-) {
-    let Some(mut volumes) = state.volumes.get(deployment).cloned() else {
-        return;
-    };
-    for (name, nodes) in &mut volumes {
-        nodes.retain(|node, _| stays(name, node));
-    }
-    volumes.retain(|_, nodes| !nodes.is_empty());
-    if volumes.is_empty() {
-        state.volumes.remove(deployment)
-    } else {
-        state.volumes.insert(deployment.clone(), volumes)
-    };
 }

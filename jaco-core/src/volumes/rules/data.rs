@@ -2,11 +2,10 @@
 
 use super::sharing;
 use crate::cluster::deployment::Deployment;
-use crate::cluster::host_data::HostDataRecord;
+use crate::cluster::queries::host_data;
 use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::unnamed;
-use crate::cluster::{self, written_binds};
+
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec};
@@ -20,7 +19,7 @@ pub(crate) fn check_revision(state: &ClusterState, spec: &DeploymentSpec) -> Res
         .deployments
         .get(&spec.name)
         .map(|deployment| deployment.spec());
-    let host_data = HostDataRecord::of(state, &spec.name);
+
     let mut mistakes = Vec::new();
 
     for (name, service) in &spec.services {
@@ -28,7 +27,7 @@ pub(crate) fn check_revision(state: &ClusterState, spec: &DeploymentSpec) -> Res
         let is_unchanged =
             current.is_some_and(|current| current.services.get(name) == Some(service));
         if !is_unchanged && spec.has_one_home(service) && !may_stay(state, spec, name) {
-            mistakes.extend(excluded_home(state, spec, &host_data, name));
+            mistakes.extend(excluded_home(state, spec, name));
         }
         mistakes.extend(current.and_then(|current| scattered_data(state, current, spec, name)));
         mistakes.extend(sharing::mistakes(state, spec, name));
@@ -99,7 +98,7 @@ fn may_stay(state: &ClusterState, spec: &DeploymentSpec, name: &ServiceName) -> 
 fn excluded_home(
     state: &ClusterState,
     spec: &DeploymentSpec,
-    host_data: &HostDataRecord,
+
     name: &ServiceName,
 ) -> Option<String> {
     let service = &spec.services[name];
@@ -111,70 +110,32 @@ fn excluded_home(
         ))
     };
 
-    let of_volume = state.volumes.get(deployment).and_then(|volumes| {
-        let mut own = spec
-            .local_volumes(service)
-            .chain(unnamed(volumes, name, service));
-        own.find_map(|volume| {
-            let (node, _) = volumes
-                .get(volume)?
-                .iter()
-                .max_by_key(|(_, index)| **index)?;
-            let key = display_key(spec, volume);
-            let advice = if spec
-                .volumes
-                .get(key)
-                .is_some_and(|volume| volume.is_plain())
-            {
-                format!(
-                    "allow both nodes, then run {relocate}",
-                    relocate =
-                        Suggestion::new("jaco volume move").arg(format!("{deployment}/{key}"))
-                )
-            } else {
-                format!(
-                    "it cannot move; {remove} gives it up",
-                    remove =
-                        Suggestion::new("jaco volume remove").arg(format!("{deployment}/{key}"))
-                )
-            };
-            describe(key, node, advice)
-        })
+    let of_volume = spec.local_volumes(service).find_map(|volume| {
+        let node = state.volume(deployment, volume)?.home()?;
+        let key = display_key(spec, volume);
+        let advice = if spec
+            .volumes
+            .get(key)
+            .is_some_and(|volume| volume.is_plain())
+        {
+            format!(
+                "allow both nodes, then run {relocate}",
+                relocate = Suggestion::new("jaco volume move").arg(format!("{deployment}/{key}"))
+            )
+        } else {
+            format!(
+                "it cannot move; {remove} gives it up",
+                remove = Suggestion::new("jaco volume remove").arg(format!("{deployment}/{key}"))
+            )
+        };
+        describe(key, node, advice)
     });
 
-    let of_bind = || {
-        let current = state.deployments.get(deployment)?;
-        written_binds::of_service(state.volumes.get(deployment), current, (name, service))
+    of_volume.or_else(|| {
+        let homes = host_data::homes(state, spec, service);
+        homes
             .iter()
-            .filter(|bind| !bind.is_shared)
-            .find_map(|bind| {
-                let path = &bind.path;
-                let volume = written_binds::data_volume_name(deployment, path);
-
-                let advice = if bind.is_copy {
-                    format!("first apply this: {}", written_binds::advice(path))
-                } else if state.holders(deployment, &volume).next().is_none() {
-                    format!(
-                        "first apply `binds` with both nodes allowed, then run {relocate}",
-                        relocate =
-                            Suggestion::new("jaco volume move").arg(format!("{deployment}/{path}"))
-                    )
-                } else {
-                    return None;
-                };
-                describe(path, bind.home(service)?, advice)
-            })
-    };
-
-    of_volume.or_else(of_bind).or_else(|| {
-        let homes = host_data.homes(spec, service);
-        homes.iter().find_map(|(path, node)| {
-            describe(
-                path,
-                node,
-                cluster::queries::host_data::advice(deployment, path),
-            )
-        })
+            .find_map(|(path, node)| describe(path, node, host_data::advice(deployment, path)))
     })
 }
 
@@ -188,10 +149,11 @@ fn scattered_data(
 ) -> Option<String> {
     let service = &spec.services[name];
     let deployment = &spec.name;
-    let volumes = state
-        .volumes
-        .get(deployment)
-        .filter(|_| spec.has_one_home(service) && !service.spans_nodes())?;
+    if !spec.has_one_home(service) || service.spans_nodes() {
+        return None;
+    }
+
+    let holders = |volume: &str| Vec::from_iter(state.holders(deployment, volume));
     let mounted: Vec<&str> = current
         .services
         .get(name)
@@ -199,31 +161,30 @@ fn scattered_data(
         .flat_map(|before| current.local_volumes(before))
         .collect();
 
-    let host_data = HostDataRecord::of(state, deployment);
     let paths = spec.host_data(service);
     let places: Vec<_> = spec
         .local_volumes(service)
-        .chain(unnamed(volumes, name, service))
-        .filter_map(|volume| Some((display_key(spec, volume), volumes.get(volume)?.clone())))
-        .chain(
-            paths
-                .iter()
-                .map(|path| (path.as_str(), host_data.holders(path))),
-        )
+        .map(|volume| (display_key(spec, volume), holders(volume)))
+        .chain(paths.iter().map(|path| {
+            (
+                path.as_str(),
+                Vec::from_iter(host_data::holders(state, deployment, path).into_keys()),
+            )
+        }))
         .collect();
 
     let mut added = spec
         .local_volumes(service)
         .filter(|volume| !mounted.contains(volume));
     added.find_map(|volume| {
-        let holders = volumes.get(volume)?;
+        let holders = holders(volume);
+        let here = holders.first()?;
         let (other, nodes) = places.iter().find(|(_, nodes)| {
-            !nodes.is_empty() && nodes.keys().all(|node| !holders.contains_key(node))
+            !nodes.is_empty() && nodes.iter().all(|node| !holders.contains(node))
         })?;
 
         let key = display_key(spec, volume);
-        let here = holders.keys().next()?;
-        let there = nodes.keys().next()?;
+        let there = nodes.first()?;
         Some(format!(
             "{name} mounts {key}, which is on {here}, and {other}, which is on {there}; first run \
              {relocate}",
@@ -275,25 +236,19 @@ pub(crate) fn check_writers(
         return Ok(());
     };
 
-    let writes_copy =
-        written_binds::of_service(state.volumes.get(&spec.name), deployment, (name, service))
-            .iter()
-            .any(|bind| bind.is_copy && !bind.is_shared);
     if replicas <= service.replicas.max(1)
         || deployment.declared_replicas(name) > Some(1)
-        || !writes_data(spec, service) && !writes_copy
+        || !writes_data(spec, service)
     {
         return Ok(());
     }
 
-    // `jaco init` of version 0.2 wrote `volumes: shared` for databases too.
     let message = if service.container.is_database() {
         format!(
             "{name} is a database: its replicas would write to the same files, or be separate \
              databases under one name; if you mean that, set `replicas` in its files"
         )
-    } else if !service.shares_volumes && (writes_copy || would_meet(state, spec, service, replicas))
-    {
+    } else if !service.shares_volumes && would_meet(state, spec, service, replicas) {
         format!(
             "several replicas of {name} would write to the same files; if the program allows that, \
              set `volumes: shared` for it in jaco.yaml"
@@ -304,8 +259,8 @@ pub(crate) fn check_writers(
     Err(Error::invalid("replicas", message))
 }
 
-/// Returns true for a service that writes to a named volume or to a path of the host.
-fn writes_data(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
+/// Returns true for a service that writes to a named volume, a bind or to a path of the host.
+pub(super) fn writes_data(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
     service
         .container
         .mounts

@@ -1,9 +1,10 @@
 //! Rejects changes after which replicas would not see the data that their files promise.
 
-use crate::cluster::deployment::{Deployment, Phase};
+use super::data::writes_data;
+use crate::cluster::deployment::Deployment;
 use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
-use crate::cluster::written_binds;
+
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, DeploymentSpec, MountSource, ServiceSpec};
 use crate::placement::excluded;
@@ -15,14 +16,47 @@ pub(super) fn mistakes(
     name: &ServiceName,
 ) -> Vec<String> {
     let mut mistakes = Vec::from_iter(partly_prepared(state, spec, name));
+    mistakes.extend(unsettled_sharing(state, spec, name));
 
     if let Some(current) = state.deployments.get(&spec.name)
         && let Some(before) = current.spec().services.get(name)
     {
         mistakes.extend(unmerged_volumes(state, current, spec, (name, before)));
-        mistakes.extend(conversions(state, current, spec, (name, before)));
     }
     mistakes
+}
+
+/// Describes replicas that would share their data only by default, and cannot.
+fn unsettled_sharing(
+    state: &ClusterState,
+    spec: &DeploymentSpec,
+    name: &ServiceName,
+) -> Option<String> {
+    let service = &spec.services[name];
+    let is_shared = spec.shares_volumes(service) || spec.shares_host_data(service);
+    if service.replicas <= 1
+        || !service.is_sharing_implied
+        || !is_shared
+        || has_run(state, spec, [name; 2])
+    {
+        return None;
+    }
+
+    let needs_several_nodes = service.has_host_ports()
+        || service
+            .max_replicas_per_node
+            .is_some_and(|limit| limit < service.replicas);
+    let reason = if service.container.is_database() && writes_data(spec, service) {
+        "is a database, whose replicas must not write to the same files"
+    } else if needs_several_nodes {
+        "needs several nodes, but its replicas would share their data on one"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "{name} {reason}; set `volumes: per-node` for it in jaco.yaml to give each node its own \
+         data, or add `:ro` to a bind that it only reads"
+    ))
 }
 
 /// Describes a volume that several replicas would begin to share, while each node has its own.
@@ -43,9 +77,10 @@ fn unmerged_volumes(
         return None;
     }
 
-    let volume = spec
-        .local_volumes(service)
-        .find(|volume| state.holders(&spec.name, volume).count() > 1)?;
+    let volume = spec.local_volumes(service).find(|volume| {
+        state.holders(&spec.name, volume).count() > 1
+            && spec.unnamed_volumes(service).all(|own| own != *volume)
+    })?;
     let key = display_key(spec, volume);
     Some(format!(
         "the replicas of {name} would share the volume {key}, of which each node has its own; \
@@ -53,44 +88,6 @@ fn unmerged_volumes(
          backup export`",
         spec.name
     ))
-}
-
-/// Describes what keeps the written copies that several replicas share from becoming `data`.
-fn conversions(
-    state: &ClusterState,
-    current: &Deployment,
-    spec: &DeploymentSpec,
-    (name, before): (&ServiceName, &ServiceSpec),
-) -> Vec<String> {
-    let service = &spec.services[name];
-    let writers = current
-        .replicas_of(name)
-        .filter(|replica| replica.phase == Phase::Active && !replica.has_completed())
-        .count();
-    let mut mistakes = Vec::new();
-
-    for bind in written_binds::of_service(state.volumes.get(&spec.name), current, (name, before)) {
-        let path = &bind.path;
-        let becomes_data = bind.is_copy && service.volume_keys().any(|key| key == path);
-        if !becomes_data || bind.home(before).is_none() {
-            continue;
-        }
-
-        if spec.splits_volumes(service) && !service.spans_nodes() {
-            mistakes.push(format!(
-                "the replicas of {name} share {path}, and would each get their own; set `volumes: \
-                 shared` for it in jaco.yaml"
-            ));
-        }
-        if writers > 1 && bind.volume == written_binds::volume_name(&spec.name, path) {
-            mistakes.push(format!(
-                "{path} cannot become `data` while several replicas write to it; first run `jaco \
-                 stop {}/{name}`",
-                spec.name
-            ));
-        }
-    }
-    mistakes
 }
 
 /// Describes a job that would prepare a volume on only one of a service's nodes.

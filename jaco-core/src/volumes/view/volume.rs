@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::volumes::VolumeId;
 use crate::id::{DeploymentName, NodeName, ReplicaId};
+use crate::manifest::data_volumes::split_unnamed;
 
 /// The output of `jaco volume list`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -34,7 +35,7 @@ pub struct VolumeRow {
 impl VolumeRow {
     /// Returns the volume's id in the cluster state.
     pub fn id(&self) -> VolumeId {
-        let is_unnamed = self.volume.contains(':');
+        let is_unnamed = split_unnamed(&self.volume).is_some();
         let name = if is_unnamed {
             &self.volume
         } else {

@@ -9,15 +9,15 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incidents::{ProblemKind, Topic};
-use crate::cluster::queries::generations::was_outdated;
 use crate::cluster::queries::lost_volumes;
+use crate::cluster::queries::unprotected::left_out;
 use crate::cluster::queries::unprotected::{UnprotectedData, unprotected};
 use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{
-    Arrival, CopyKind, CopyRecord, FormerCopy, SnapshotStore, TransferKind, TransferStage,
-    VolumeSnapshot,
+    Arrival, CopyKind, CopyRecord, SnapshotStore, TransferKind, TransferStage, VolumeSnapshot,
 };
+use crate::cluster::volumes::InstanceState;
 use crate::id::{DeploymentName, NodeName};
 use crate::notice::Notice;
 use crate::placement::volume_group::VolumeGroup;
@@ -40,6 +40,9 @@ pub struct CopyStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
     pub volumes: Vec<CopyRow>,
+    /// The data that no backup can include, as `<deployment>/<service>:<path>`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<String>,
     /// Notices about the volumes, or about the command that returned this status.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<Notice>,
@@ -164,6 +167,11 @@ pub fn status(state: &ClusterState, only: Option<&DeploymentName>) -> CopyStatus
     CopyStatus {
         store: store.and_then(SnapshotStore::location),
         volumes: shown.iter().flat_map(|it| rows(state, it)).collect(),
+        left_out: shown
+            .iter()
+            .flat_map(|deployment| left_out(deployment.spec()))
+            .map(|data| data.name)
+            .collect(),
         notices: shown
             .iter()
             .flat_map(|deployment| notices(state, deployment))
@@ -255,17 +263,16 @@ fn row(
     let (copies, name) = (&state.volume_copies, &group.volumes[key].engine_name);
     let none = CopyRecord::default();
     let record = copies.record(&deployment.name, name).unwrap_or(&none);
-    let policy = group.spec.policies.get(key);
-    let policy = policy.and_then(|it| it.backup.as_ref());
+    let policy = state.backup_policy(group.spec, key);
     let node = group.holder(state);
     let standby = record.standby.as_ref();
     let promote_after = group
         .promote_after()
         .zip(standby.and_then(|it| it.fenced_after));
-    let aside = record.former.iter();
-    let aside = aside.filter(|(it, copy)| **copy == FormerCopy::SetAside && Some(*it) != node);
+    let volume = state.volume(&deployment.name, name).into_iter();
+    let aside = volume.flat_map(|volume| volume.nodes_in(InstanceState::SetAside));
     let errors = record.failures.iter().filter(|(kind, _)| match kind {
-        CopyKind::Standby => group.standby_interval().is_some(),
+        CopyKind::Standby => group.standby_interval(state).is_some(),
         CopyKind::Backup => policy.is_some(),
         // The test of an earlier backup does not apply to a requested one.
         CopyKind::Test => policy.is_some() && record.requested <= record.answered,
@@ -284,7 +291,7 @@ fn row(
         next_backup_at: policy
             .and_then(|it| next_backup(deployment, it, Some(record), state.clock)),
         is_requested: policy.is_some() && record.requested.is_some(),
-        standby_seconds: group.standby_interval().map(|it| it.as_secs()),
+        standby_seconds: group.standby_interval(state).map(|it| it.as_secs()),
         standby_node: standby.map(|it| it.node.clone()),
         standby_at: standby.map(|it| it.snapshot.at),
         promote_after_seconds: promote_after.map(|(now, then)| now.max(then).as_secs()),
@@ -296,7 +303,7 @@ fn row(
         }),
         arrival: record.arrival.clone(),
         abandoned: record.abandoned.as_ref().map(|(_, it)| it.clone()),
-        set_aside_on: aside.map(|(it, _)| it.clone()).collect(),
+        set_aside_on: aside.cloned().collect(),
         errors: errors
             .map(|(kind, it)| (*kind, it.reason.clone()))
             .chain(blocked)
@@ -365,8 +372,8 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
     lines
 }
 
-/// Returns the keys of the volumes in use on a node that cannot have copies: unnamed volumes,
-/// written binds, and those of which each node has its own.
+/// Returns the keys of the volumes in use on a node that cannot have copies, because each replica
+/// or node has its own.
 fn uncopied_volumes<'a>(
     state: &'a ClusterState,
     deployment: &'a Deployment,
@@ -380,11 +387,11 @@ fn uncopied_volumes<'a>(
         VolumeGroup::of(deployment, volume).is_some_and(|group| group.holder(state) == Some(node))
     };
 
-    let volumes = state.volumes.get(&deployment.name).into_iter().flatten();
-    volumes
-        .filter(|(volume, holders)| holders.contains_key(node) && is_in_use(volume))
-        .filter(|(volume, _)| !has_line(volume) && !lost_volumes::has_driver(deployment, volume))
-        .map(|(volume, _)| lost_volumes::key_of(deployment, volume))
+    state
+        .managed_volumes(&deployment.name)
+        .filter(|(name, _)| state.holds(&deployment.name, name, node) && is_in_use(name))
+        .filter(|(name, _)| !has_line(name) && !lost_volumes::has_driver(deployment, name))
+        .map(|(_, volume)| volume.key.as_str())
         .collect()
 }
 
@@ -397,11 +404,6 @@ pub(crate) fn problems(
     for data in unprotected(state, deployment.spec()) {
         let topic = Topic::of(ProblemKind::BackupOld, &data.name);
         problems.push((topic, data.problem, data.advice));
-    }
-
-    let has_records = state.volume_copies.records.contains_key(&deployment.name);
-    if !has_records && deployment.spec().policies.is_empty() {
-        return problems;
     }
 
     for row in rows(state, deployment) {
@@ -423,7 +425,7 @@ pub(crate) fn problems(
                 kind.as_str()
             );
             report(ProblemKind::BackupFailing, problem, retried);
-        } else if is_backup_overdue(deployment, &row, state.clock) {
+        } else if is_backup_overdue(state, deployment, &row) {
             let problem = match &row.backup {
                 Some(it) => format!("the last backup of volume {name} is {} old", age(it.at)),
                 None => format!("volume {name} has no backup"),
@@ -475,15 +477,11 @@ fn set_aside(
             let from = arrival
                 .data_at
                 .map_or_else(String::new, |at| format!(" from {at}"));
-            let data = if was_outdated(state, &deployment.name, volume) {
-                "other data"
-            } else if arrival.kind != TransferKind::Promotion {
-                // An earlier transfer may have set the data aside.
-                "other data, which may be newer"
-            } else {
-                "the newer data"
-            };
-            format!("volume {name} continued from a copy{from}; {node} keeps {data}")
+
+            format!(
+                "volume {name} continued from a copy{from}; {node} keeps other data, which may be \
+                 newer"
+            )
         }
         None => format!("{node} keeps other data of volume {name}"),
     };
@@ -512,7 +510,7 @@ fn set_aside(
 
 /// Returns true if `promote_after` has no effect, although it was set before the last copy.
 fn is_unguarded(state: &ClusterState, deployment: &Deployment, row: &CopyRow) -> bool {
-    let policy = deployment.spec().policies.get(&row.volume);
+    let policy = deployment.spec().policy(&row.volume);
 
     policy.is_some_and(|policy| policy.promote_after.is_some())
         && row.promote_after_seconds.is_none()
@@ -525,7 +523,7 @@ fn is_unguarded(state: &ClusterState, deployment: &Deployment, row: &CopyRow) ->
 /// Returns the volumes whose containers are killed while the cluster has no majority.
 pub(crate) fn leased(state: &ClusterState) -> Vec<String> {
     let deployments = state.deployments.values();
-    let groups = deployments.flat_map(|deployment| VolumeGroup::protected(deployment));
+    let groups = deployments.flat_map(|deployment| VolumeGroup::protected(state, deployment));
 
     let mut leased = Vec::new();
     for group in groups.filter(|group| group.promote_after().is_some()) {
@@ -536,9 +534,8 @@ pub(crate) fn leased(state: &ClusterState) -> Vec<String> {
 }
 
 /// Returns true if a scheduled backup has been missed entirely.
-fn is_backup_overdue(deployment: &Deployment, row: &CopyRow, now: Timestamp) -> bool {
-    let policy = deployment.spec().policies.get(&row.volume);
-    let policy = policy.and_then(|it| it.backup.as_ref());
+fn is_backup_overdue(state: &ClusterState, deployment: &Deployment, row: &CopyRow) -> bool {
+    let policy = state.backup_policy(deployment.spec(), &row.volume);
     let second = (policy.zip(row.next_backup_at)).and_then(|(it, due)| it.schedule.next(due));
-    second.is_some_and(|at| at <= now)
+    second.is_some_and(|at| at <= state.clock)
 }

@@ -1,10 +1,10 @@
-//! Tests which container gets which unnamed volume, and when such a volume can be removed.
+//! Tests which container gets which unnamed volume, and that it stays.
 
 use std::collections::BTreeSet;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{KEPT_REVISIONS, Replica};
-use jaco_core::id::{DeploymentName, NodeName, ReplicaId};
+use jaco_core::id::{DeploymentName, ReplicaId};
 use jaco_core::manifest::spec::{Mount, MountSource, ServiceKind, ServiceSpec};
 use jaco_core::node::containers::unnamed_volumes::{UnnamedVolumes, paths};
 use jaco_core::ports::container_runtime::EngineVolume;
@@ -43,8 +43,7 @@ fn assign(record: &mut UnnamedVolumes, cluster: &Cluster, service: &str) -> Stri
 }
 
 fn obsolete(record: &mut UnnamedVolumes, cluster: &Cluster) -> Vec<String> {
-    let node = NodeName::new("n1");
-    let found = record.obsolete(&cluster.state, &node);
+    let found = record.obsolete(&cluster.state);
     found.into_iter().map(|it| it.engine_name).collect()
 }
 
@@ -95,41 +94,22 @@ fn replicas_on_one_node_have_their_own_volumes() {
 }
 
 #[test]
-fn volume_is_obsolete_once_no_rollback_needs_it() {
+fn volume_outlives_its_service_and_a_deletion() {
     let mut cluster = Cluster::of(1);
     deploy(&mut cluster, &[("db", "a"), ("web", "a")]);
     let mut record = UnnamedVolumes::default();
     let volume = assign(&mut record, &cluster, "db");
-    for number in 0..KEPT_REVISIONS {
-        deploy(&mut cluster, &[("web", &format!("b{number}"))]);
-        let expected = if number + 1 < KEPT_REVISIONS {
-            vec![]
-        } else {
-            vec![volume.clone()]
-        };
-        assert_eq!(obsolete(&mut record, &cluster), expected, "after {number}");
-    }
-}
 
-#[test]
-fn only_explicit_deletion_makes_volumes_obsolete() {
-    let mut cluster = Cluster::of(1);
-    let older = cluster.clone();
-    deploy(&mut cluster, &[("db", "a")]);
-    let mut record = UnnamedVolumes::default();
-    let volume = assign(&mut record, &cluster, "db");
-    // Simulate a restore from a backup that predates the deployment.
-    assert_eq!(obsolete(&mut record, &older), Vec::<String>::new());
-    cluster.now.0 += 1_000;
+    for number in 0..=KEPT_REVISIONS {
+        deploy(&mut cluster, &[("web", &format!("b{number}"))]);
+    }
     let name = DeploymentName::new("d");
     cluster.must(Command::Delete { deployment: name });
     cluster.settle();
-    let gone = obsolete(&mut record, &cluster);
-    assert!(gone.len() == 1 && gone[0] == volume, "{gone:?}");
-    // A new deployment with the same name starts with an empty volume.
-    cluster.now.0 += 1_000;
+    assert_eq!(obsolete(&mut record, &cluster), Vec::<String>::new());
+
     deploy(&mut cluster, &[("db", "a")]);
-    assert_ne!(assign(&mut record, &cluster, "db"), volume);
+    assert_eq!(assign(&mut record, &cluster, "db"), volume);
 }
 
 #[test]

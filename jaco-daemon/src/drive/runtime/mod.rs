@@ -92,7 +92,7 @@ impl Reconciler for RuntimeLoop {
         paused_checks::dispatch(tasks, &desired, &mut observed);
         probes::run(tasks, state, &desired, &observed, is_recheck).await;
         let detached = detached_sidecars(tasks, &desired, &observed).await;
-        dispatch(tasks, state, &desired, &observed, &busy, detached);
+        dispatch(tasks, &desired, &observed, &busy, &detached);
         busy.extend(shared.local.lock().work.keys().cloned());
         sweep_binds(tasks, &observed);
         early_checks::dispatch(tasks, &desired, &observed);
@@ -203,23 +203,16 @@ async fn detached_sidecars(
 /// listed.
 fn dispatch(
     tasks: &Arc<ReplicaTasks>,
-    state: &ClusterState,
     desired: &Arc<BTreeMap<ReplicaId, DesiredReplica>>,
     observed: &[ObservedContainer],
     busy: &BTreeSet<ReplicaId>,
-    detached: BTreeSet<ReplicaId>,
+    detached: &BTreeSet<ReplicaId>,
 ) {
     let now = tasks.member.clock.now();
-    let mut superseded = tasks
-        .volumes
-        .binds
-        .record
-        .read(|record| record.superseded(state));
-    superseded.extend(detached);
 
     let removals = observed
         .iter()
-        .filter(|container| superseded.contains(&container.replica))
+        .filter(|container| detached.contains(&container.replica))
         .map(|container| ContainerAction::Remove {
             replica: container.replica.clone(),
             container_id: container.id.clone(),
@@ -243,7 +236,7 @@ fn dispatch(
             .filter(|wanted| report::may_start(wanted, &local, now));
         let is_reusable = |container: &ObservedContainer| {
             tasks.runtime.can_restart()
-                && !superseded.contains(&replica)
+                && !detached.contains(&replica)
                 && startable.is_some_and(|wanted| restarts::is_reusable(wanted, container))
         };
 
@@ -269,22 +262,22 @@ fn dispatch(
     }
 }
 
-/// Spawns the task that looks for writes to relative binds, if that is due.
+/// Spawns the task that removes the unused copies of relative binds, if that is due.
 fn sweep_binds(tasks: &ReplicaTasks, observed: &[ObservedContainer]) {
-    if !tasks.volumes.binds.is_sweep_due() {
-        return;
-    }
-
     let containers = observed
         .iter()
         .map(|container| container.replica.clone())
         .collect();
+    if !tasks.volumes.binds.is_sweep_due(&containers) {
+        return;
+    }
+
     let volumes = Arc::clone(&tasks.volumes);
     let sweep = async move {
         without_deadline(volumes.cleaned_up()).await;
         without_deadline(volumes.binds.sweep(containers)).await;
     };
-    tasks.supervisor.spawn_task("bind_check", "", sweep);
+    tasks.supervisor.spawn_task("bind_sweep", "", sweep);
 }
 
 /// The subscription that wakes the runtime loop when a container changes.

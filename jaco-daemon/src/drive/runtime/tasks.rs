@@ -130,8 +130,6 @@ impl ReplicaTasks {
         if let Err(error) = without_deadline(removal).await {
             tracing::warn!(subsystem = "runtime", %replica, %error, "failed to remove container");
             tokio::time::sleep(ENGINE_RETRY_AFTER).await;
-        } else {
-            without_deadline(self.volumes.binds.release(&replica)).await;
         }
 
         self.shared.local.lock().work.remove(&replica);
@@ -216,6 +214,8 @@ impl ReplicaTasks {
             .mount(&member.cluster(), &state, wanted, &mut request)
             .await?;
 
+        self.volumes.binds.resolve(wanted, &mut request).await?;
+
         let owner = &wanted.replica.deployment;
         let named: Vec<OwnedVolume> = request
             .volumes
@@ -245,6 +245,7 @@ impl ReplicaTasks {
             )
             .await?;
         }
+        without_deadline(self.volumes.binds.require_no_links(&request)).await?;
 
         let _slot = without_deadline(self.shared.slots.acquire())
             .await
@@ -327,7 +328,6 @@ impl ReplicaTasks {
             .volumes
             .values()
             .map(|volume| volume.engine_name.clone())
-            .chain(wanted.former_volumes())
             .collect();
         let show = |work| {
             self.shared.local.lock().work.insert(replica.clone(), work);

@@ -22,6 +22,7 @@ use jaco_core::cluster::ClusterState;
 use jaco_core::node::health::intervals::{
     COPY_INTERVAL, LOCK_INTERVAL, REPOSITORY_SWEEP_INTERVAL, RESYNC_INTERVAL,
 };
+use jaco_core::placement::volume_group::VolumeGroup;
 use jaco_core::volumes::failover::StrandedGroups;
 use jaco_core::volumes::standby::{Outages, scrub_delay};
 use jaco_core::volumes::tasks::{CopyTask, due};
@@ -95,7 +96,7 @@ impl CopyLoop {
                 VOLUME_CHECK,
                 without_deadline(async move {
                     volumes.cleaned_up().await;
-                    if let Err(error) = volumes.presence.check_all().await {
+                    if let Err(error) = volumes.check_all().await {
                         tracing::debug!(subsystem = "runtime", %error, "failed to check volumes");
                     }
                     tokio::time::sleep(RESYNC_INTERVAL).await;
@@ -173,7 +174,7 @@ impl Reconciler for CopyLoop {
 
         let mut deployments = state.deployments.values();
         let is_idle = state.volume_copies.is_default()
-            && deployments.all(|deployment| deployment.spec().policies.is_empty());
+            && deployments.all(|deployment| VolumeGroup::protected(state, deployment).is_empty());
         settled.map(|()| {
             if is_idle {
                 REPOSITORY_SWEEP_INTERVAL

@@ -258,7 +258,7 @@ impl Copier {
             }
 
             for id in &volume_ids(task) {
-                self.volumes.mark_replaced(id).await?;
+                self.volumes.mark_replaced(id)?;
             }
         }
 

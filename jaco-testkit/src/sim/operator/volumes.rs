@@ -1,7 +1,7 @@
 //! Moves, backs up, restores, imports and removes volumes.
 
 use jaco_core::access::Caller;
-use jaco_core::cluster::volume_copies::FormerCopy;
+use jaco_core::cluster::volumes::InstanceState;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::Error;
 use jaco_core::volumes::restores::RestoreRequest;
@@ -93,8 +93,8 @@ impl Operator {
 
     /// Recovers lost volumes, and removes those that were set aside.
     pub(crate) async fn repair_volumes(&self, state: &ClusterState) {
-        for (deployment, records) in &state.volume_copies.records {
-            for (name, record) in records {
+        for deployment in state.volumes.keys() {
+            for (name, record) in state.managed_volumes(deployment) {
                 let key = name.trim_start_matches(&format!("jaco_{deployment}_"));
                 let wanted = |node| Wanted {
                     deployment: deployment.clone(),
@@ -102,11 +102,7 @@ impl Operator {
                     node,
                 };
 
-                for (node, _) in record
-                    .former
-                    .iter()
-                    .filter(|(_, copy)| **copy == FormerCopy::SetAside)
-                {
+                for node in record.nodes_in(InstanceState::SetAside) {
                     let _ = self
                         .remove_volume(self.admin(), wanted(Some(node.clone())))
                         .await;
@@ -127,17 +123,16 @@ impl Operator {
     async fn recover(&self, name: &str, wanted: Wanted) -> Result<(), Error> {
         let state = self.cluster.state();
         let copies = &state.volume_copies;
-        let record = copies
-            .record(&wanted.deployment, name)
-            .filter(|record| record.lost_with.is_some());
-        let Some(record) = record.filter(|_| copies.transfer(&wanted.deployment, name).is_none())
-        else {
+        if state.loss(&wanted.deployment, name).is_none()
+            || copies.transfer(&wanted.deployment, name).is_some()
+        {
             return Ok(());
-        };
+        }
+        let record = copies.record(&wanted.deployment, name);
 
         if let Ok(step) = transfers::plan_promotion(&state, &wanted) {
             self.write(self.admin(), Command::VolumeCopies(step)).await
-        } else if record.backup.is_some() {
+        } else if record.is_some_and(|record| record.backup.is_some()) {
             self.restore(wanted).await
         } else {
             self.cluster

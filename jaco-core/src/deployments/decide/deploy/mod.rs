@@ -334,7 +334,6 @@ pub(crate) fn create_revision(
     sizes: Option<ServiceSizes>,
 ) -> Applied {
     let (name, identity) = (&spec.name, &caller.identity);
-    deleted::retire_unnamed_users(state, name);
 
     let previous = live(state, name).ok().cloned();
     let mut deployment = state.deployments.get(name).map_or_else(

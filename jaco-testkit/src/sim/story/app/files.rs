@@ -80,7 +80,11 @@ impl AppFiles<'_> {
         if self.has(Secret) {
             compose["secrets"]["key"] = json!({"external": true});
         }
-        if self.has(Database) && !self.has(HostPath) && !self.has(ProjectPath) {
+        if self.has(Database)
+            && ![HostPath, ProjectPath, Unnamed]
+                .iter()
+                .any(|it| self.has(*it))
+        {
             compose["volumes"][self.volume()] = json!({});
         }
 
@@ -206,19 +210,19 @@ impl AppFiles<'_> {
     }
 
     fn database(&self) -> Value {
-        let source = if self.has(HostPath) {
-            DATA_PATH
-        } else if self.has(ProjectPath) {
-            PROJECT_PATH
+        let mount = if self.has(HostPath) {
+            format!("{DATA_PATH}:/data")
+        } else if self.has(Unnamed) {
+            "/data".to_owned()
         } else {
-            self.volume()
+            format!("{}:/data", self.volume())
         };
         let mut service = json!({
             "image": self.database_image(),
             "command": "db",
             "restart": "always",
             "healthcheck": healthcheck(),
-            "volumes": [format!("{source}:/data")],
+            "volumes": [mount],
         });
 
         if let Some(host) = self.checkout.constraint {
@@ -250,8 +254,13 @@ impl AppFiles<'_> {
         }
     }
 
-    fn volume(&self) -> &'static str {
-        if self.checkout.is_volume_renamed {
+    /// Returns the key of the database's volume.
+    pub(crate) fn volume(&self) -> &'static str {
+        if self.has(ProjectPath) {
+            PROJECT_PATH
+        } else if self.has(Unnamed) {
+            "db:/data"
+        } else if self.checkout.is_volume_renamed {
             RENAMED_VOLUME
         } else {
             "data"

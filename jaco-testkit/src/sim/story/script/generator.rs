@@ -51,7 +51,7 @@ fn percentage(feature: ProjectFeature) -> usize {
         Worker | Verify | Canary | TimedCanary | Secret | Variables | StrictSchema => 30,
         Login | Source | MovingTag => 20,
         Standby | Schedule | Previews | Api => 14,
-        StopFirst | PauseOnFailure | Build | ProjectPath => 10,
+        StopFirst | PauseOnFailure | Build | ProjectPath | Unnamed => 10,
         HostPath | HostFile | Quorum | NoStore => 5,
     }
 }
@@ -280,7 +280,9 @@ impl StoryWriter {
             (FileEdit::DatabaseImage, 3 * database),
             (
                 FileEdit::RenameVolume,
-                database - self.count(ProjectFeature::ProjectPath),
+                database
+                    - self.count(ProjectFeature::ProjectPath)
+                    - self.count(ProjectFeature::Unnamed),
             ),
             (FileEdit::Constraint(self.one_to_three()), 2 * database),
         ]);

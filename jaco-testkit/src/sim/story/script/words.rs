@@ -22,8 +22,10 @@ pub(crate) enum ProjectFeature {
     Database,
     /// The database keeps its files in a path of its host.
     HostPath,
-    /// The database writes to a folder of the project, whose copy then becomes data.
+    /// The database writes to a folder of the project.
     ProjectPath,
+    /// The database's volume has no name.
+    Unnamed,
     PreStart,
     MigrationJob,
     /// A migration fails on a schema that is newer than its own.
@@ -66,14 +68,15 @@ impl ProjectFeature {
     /// declared earlier matter.
     pub(crate) fn fits(self, others: &FeatureSet) -> bool {
         let has = |feature| others.contains(&feature);
-        let has_path = has(Self::HostPath) || has(Self::ProjectPath);
+        let has_path = has(Self::HostPath) || has(Self::ProjectPath) || has(Self::Unnamed);
 
         match self {
             Self::HostPath | Self::PreStart => has(Self::Database),
             Self::MigrationJob => has(Self::Database) && !has(Self::PreStart),
             Self::StrictSchema => has(Self::PreStart),
             Self::ProjectPath => has(Self::Database) && !has(Self::HostPath),
-            Self::Backup | Self::Standby => has(Self::Database) && !has_path,
+            Self::Unnamed => has(Self::Database) && !has_path,
+            Self::Backup | Self::Standby => has(Self::Database) && !has(Self::HostPath),
             Self::OnUpdate => has(Self::Backup),
             Self::NoStore => has(Self::Backup) && !has(Self::OnUpdate),
             Self::PromoteAfter => has(Self::Standby),

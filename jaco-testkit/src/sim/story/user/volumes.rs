@@ -16,8 +16,8 @@ use jaco_core::volumes::{Wanted, transfers};
 
 use super::session::{StepResult, UserSession, shop};
 use crate::sim::manifests::STORE_PATH;
-use crate::sim::story::app::files::PROJECT_PATH;
-use crate::sim::story::script::words::ProjectFeature;
+use crate::sim::story::app::files::AppFiles;
+use crate::sim::story::script::checkout::Checkout;
 use crate::sim::world::clock::EPOCH;
 
 type CopyPlanner = fn(&ClusterState, &Wanted) -> Result<CopyStep, Error>;
@@ -119,11 +119,14 @@ impl UserSession<'_> {
     }
 
     fn data(&self) -> Wanted {
-        let has_bind = self.files.features.contains(&ProjectFeature::ProjectPath);
+        let files = AppFiles {
+            features: self.files.features,
+            checkout: Checkout::NEW,
+        };
 
         Wanted {
             deployment: shop(),
-            key: if has_bind { PROJECT_PATH } else { "data" }.to_owned(),
+            key: files.volume().to_owned(),
             node: None,
         }
     }

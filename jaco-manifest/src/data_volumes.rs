@@ -1,0 +1,201 @@
+//! Gives a volume to each place where a container writes, and decides which replicas share it.
+//!
+//! A writable bind with files and a volume without a name have no entry under `volumes` in the
+//! compose file. They get one here, so that placement, backups and moves treat them like any other.
+//! That happens after the spec hash is taken, so learning of a volume never replaces a container.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::bind_mounts::BindMount;
+use super::paths::as_name;
+use super::spec::{DeploymentSpec, Mount, MountSource, ServiceSpec, UpdateOrder, VolumeSpec};
+use crate::values::hash::sha256_hex;
+use crate::values::id::ServiceName;
+
+/// The facts about a deployment's existing volumes that its files do not show.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KnownVolumes {
+    /// The Docker name of each bind and each volume without a name, by its key.
+    pub names: BTreeMap<String, String>,
+    /// The services whose replicas have a volume on each node, unless `jaco.yaml` sets `volumes`.
+    pub per_node: BTreeSet<ServiceName>,
+}
+
+/// Returns the key of a volume without a name, such as `db:/var/lib/db`.
+pub fn unnamed_key(service: &ServiceName, path: &str) -> String {
+    format!("{service}:{path}")
+}
+
+/// Returns the service and the path in a key that [`unnamed_key`] has made.
+pub fn split_unnamed(key: &str) -> Option<(&str, &str)> {
+    key.split_once(':')
+        .filter(|(service, _)| !service.contains('/'))
+}
+
+/// Returns true for the key of a bind or of a volume without a name.
+pub fn is_path_key(key: &str) -> bool {
+    key.contains('/') || matches!(key, "." | ".." | "~")
+}
+
+/// Returns the Docker name for a key that the compose file does not declare. The hash keeps `./db`
+/// apart from a volume `db`.
+pub fn hashed_name(deployment: &str, key: &str) -> String {
+    let hash = sha256_hex(key.as_bytes());
+
+    format!("jaco_{deployment}_{:.100}-{hash:.8}", as_name(key))
+}
+
+impl DeploymentSpec {
+    /// Adds the volumes of writable binds, and those without a name that are declared or known.
+    pub(crate) fn add_data_volumes(&mut self, binds: &[BindMount], known: &KnownVolumes) {
+        let written: BTreeSet<&String> = binds
+            .iter()
+            .filter(|bind| !bind.read_only || known.names.contains_key(&bind.path))
+            .map(|bind| &bind.path)
+            .collect();
+        for bind in binds {
+            if !bind.is_data() && written.contains(&bind.path) {
+                self.add_bind_volume(bind);
+            }
+        }
+
+        let declared = self.services.iter().flat_map(|(name, service)| {
+            let mounts = service.container.mounts.iter();
+            mounts
+                .filter(|mount| mount.source == MountSource::Anonymous)
+                .map(|mount| unnamed_key(name, &mount.target))
+        });
+        for key in Vec::from_iter(declared.chain(known.names.keys().cloned())) {
+            self.add_unnamed_volume(&key);
+        }
+
+        for (key, name) in &known.names {
+            if let Some(volume) = self.volumes.get_mut(key).filter(|_| is_path_key(key)) {
+                volume.engine_name.clone_from(name);
+            }
+        }
+    }
+
+    /// Returns the Docker names of a service's volumes that have no name in the files.
+    pub fn unnamed_volumes<'a>(
+        &'a self,
+        service: &'a ServiceSpec,
+    ) -> impl Iterator<Item = &'a str> {
+        service
+            .volume_keys()
+            .filter(|key| split_unnamed(key).is_some())
+            .filter_map(|key| Some(self.volumes.get(key)?.engine_name.as_str()))
+    }
+
+    /// Returns true for the volume of a bind that the project's files fill.
+    pub fn has_project_files(&self, key: &str) -> bool {
+        let mut binds = self
+            .services
+            .values()
+            .flat_map(|service| service.bind_volumes.values());
+
+        binds.any(|path| path == key)
+    }
+
+    fn add_bind_volume(&mut self, bind: &BindMount) {
+        let volume = VolumeSpec {
+            engine_name: hashed_name(self.name.as_str(), &bind.path),
+            is_file: bind.is_file,
+            ..VolumeSpec::default()
+        };
+        self.volumes.insert(bind.path.clone(), volume);
+
+        if let Some(service) = self.services.get_mut(&bind.service) {
+            service
+                .bind_volumes
+                .insert(bind.target.clone(), bind.path.clone());
+
+            // A canary asks for two versions on the same files.
+            if service.rollout.canary.is_some() {
+                service.update.order.get_or_insert(UpdateOrder::StartFirst);
+            }
+        }
+    }
+
+    /// Adds a volume without a name, unless its service mounts something else at that path, or does
+    /// not keep it. Returns true if the volume is new.
+    pub fn add_unnamed_volume(&mut self, key: &str) -> bool {
+        let Some((name, path)) = split_unnamed(key) else {
+            return false;
+        };
+        let is_hiding =
+            |mount: &Mount| mount.target == path && mount.source != MountSource::Anonymous;
+        let Some(service) = self.services.get_mut(name).filter(|service| {
+            service.keeps(path)
+                && !service.container.mounts.iter().any(is_hiding)
+                && !service.unnamed_volumes.contains_key(path)
+        }) else {
+            return false;
+        };
+
+        service
+            .unnamed_volumes
+            .insert(path.to_owned(), key.to_owned());
+        self.volumes
+            .insert(key.to_owned(), VolumeSpec::of(self.name.as_str(), key));
+        true
+    }
+}
+
+impl ServiceSpec {
+    /// Returns the key of the volume behind a mount, unless that has no name.
+    pub fn volume_of<'a>(&'a self, mount: &'a Mount) -> Option<&'a str> {
+        match &mount.source {
+            MountSource::Volume { key, .. } => Some(key),
+            MountSource::Files(_) => self.bind_volumes.get(&mount.target).map(String::as_str),
+            _ => None,
+        }
+    }
+
+    /// Returns the keys of all volumes that the service mounts.
+    pub fn volume_keys(&self) -> impl Iterator<Item = &str> {
+        self.volume_mounts().map(|mount| mount.key)
+    }
+
+    /// Returns the mounts of all volumes.
+    pub fn volume_mounts(&self) -> impl Iterator<Item = VolumeMount<'_>> {
+        let declared = self.container.mounts.iter().filter_map(|mount| {
+            Some(VolumeMount {
+                key: self.volume_of(mount)?,
+                target: &mount.target,
+                read_only: mount.read_only,
+            })
+        });
+        let unnamed = self
+            .unnamed_volumes
+            .iter()
+            .filter(|(path, _)| self.keeps(path));
+
+        declared.chain(unnamed.map(|(target, key)| VolumeMount {
+            key,
+            target,
+            read_only: false,
+        }))
+    }
+
+    /// Returns true for a volume without a name, of which each of several replicas has its own.
+    pub fn has_volume_per_replica(&self, key: &str) -> bool {
+        (self.replicas > 1 || self.spans_nodes()) && split_unnamed(key).is_some()
+    }
+
+    /// Returns true if each replica has a volume without a name, from the files or from the image.
+    pub fn has_unnamed_volume(&self) -> bool {
+        self.declares_unnamed_volume() || self.unnamed_volumes.keys().any(|path| self.keeps(path))
+    }
+}
+
+/// A volume at a path of a container.
+#[derive(Clone, Copy, Debug)]
+pub struct VolumeMount<'a> {
+    pub key: &'a str,
+    pub target: &'a str,
+    pub read_only: bool,
+}
