@@ -157,9 +157,9 @@ impl Daemon {
 
         if let Err(error) = ports.host.check_disk() {
             self.control_plane.refuse_all_calls(error);
-            stalled::begin(&self.supervisor, ports, config, &identity, keyring).await;
+            let state = stalled::begin(&self.supervisor, ports, config, &identity, keyring).await;
 
-            let recovery = stalled::wait_for_disk_space(Arc::clone(&ports.host));
+            let recovery = stalled::wait_for_disk_space(ports.clone(), identity, state);
             self.supervisor
                 .stop_after("disk", StopReason::DiskRecovered, recovery);
             return Ok(());

@@ -1,6 +1,6 @@
 //! Degraded mode for a member whose disk is not writable. Every call is rejected with the reason,
-//! the ingress and DNS serve the last saved state, and no new containers start. The member recovers
-//! automatically once there is space.
+//! the ingress and DNS serve the last saved state, and no new containers start. The member reports
+//! the reason to the leader, and recovers automatically once there is space.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::Author;
+use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::cluster::{Applied, ClusterState, Command};
 use jaco_core::id::{MemberId, NodeName};
 use jaco_core::ports::consensus::ConsensusStatus;
@@ -18,7 +19,7 @@ use crate::config::Config;
 use crate::drive;
 use crate::drive::floating::FloatingLoop;
 use crate::identity::Identity;
-use crate::ports::{DaemonPorts, LocalHost};
+use crate::ports::DaemonPorts;
 use crate::services::blobs;
 use crate::storage::ClusterLink;
 use crate::supervisor::Supervisor;
@@ -26,24 +27,24 @@ use crate::supervisor::Supervisor;
 /// Interval between checks of a full disk.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Starts serving from the last saved state, if it can be read.
+/// Starts serving from the last saved state, and returns that state if it can be read.
 pub(crate) async fn begin(
     supervisor: &Arc<Supervisor>,
     ports: &DaemonPorts,
     config: &Arc<Config>,
     identity: &Identity,
     keyring: Arc<dyn Keyring>,
-) {
+) -> Option<Arc<ClusterState>> {
     tracing::error!(
         subsystem = "cluster",
         "data directory is not writable; staying out of the cluster until it is"
     );
 
     let state = match ports.member.saved_state(Arc::clone(&keyring)).await {
-        Ok(state) => state,
+        Ok(state) => Arc::new(state),
         Err(error) => {
             tracing::error!(subsystem = "cluster", %error, "failed to read the saved state");
-            return;
+            return None;
         }
     };
 
@@ -62,7 +63,7 @@ pub(crate) async fn begin(
         tracing::warn!(subsystem = "cluster", %error, "failed to delete unreferenced blobs");
     }
 
-    let last = Arc::new(LastState(Arc::new(state)));
+    let last = Arc::new(LastState(Arc::clone(&state)));
     let link = ports
         .member
         .without_log(identity, Arc::clone(&keyring))
@@ -77,12 +78,35 @@ pub(crate) async fn begin(
             tracing::error!(subsystem = "ingress", error, "failed to start the ingress");
         }
     }
+    Some(state)
 }
 
-/// Waits until the data directory is writable again.
-pub(crate) async fn wait_for_disk_space(host: Arc<dyn LocalHost>) {
-    while host.check_disk().is_err() {
-        tokio::time::sleep(DISK_CHECK_INTERVAL).await;
+/// Reports the full disk to the members of `state`, and waits until it is writable again.
+pub(crate) async fn wait_for_disk_space(
+    ports: DaemonPorts,
+    identity: Identity,
+    state: Option<Arc<ClusterState>>,
+) {
+    let report = async {
+        while let Some(state) = &state
+            && !ports
+                .member
+                .report_without_log(&identity, state, NodeFinding::DiskFull)
+                .await
+        {
+            tokio::time::sleep(DISK_CHECK_INTERVAL).await;
+        }
+        std::future::pending::<()>().await;
+    };
+    let wait = async {
+        while ports.host.check_disk().is_err() {
+            tokio::time::sleep(DISK_CHECK_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = wait => {}
+        () = report => {}
     }
 
     tracing::info!(

@@ -230,6 +230,7 @@ pub fn node_report(name: &str, capacity: Resources) -> NodeReport {
         closed: BTreeMap::new(),
         host: BTreeMap::new(),
         failed_upgrade: None,
+        is_disk_full: false,
         engine: Some(engine),
         labels: BTreeMap::from([("name".to_owned(), name.to_owned())]),
         version: env!("CARGO_PKG_VERSION").to_owned(),

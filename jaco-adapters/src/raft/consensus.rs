@@ -444,18 +444,7 @@ impl RaftShared {
             Err(refused) => return Ok(Err(refused)),
         };
 
-        for node in state.nodes.values() {
-            let mut client = self.peers.client(&node.cluster_address).map_err(failed)?;
-            if node.member != self.me
-                && let Ok(Ok(answer)) =
-                    tokio::time::timeout(WRITE_TIMEOUT, client.propose(frame.clone())).await
-                && let Ok(Ok(applied)) =
-                    serde_json::from_slice::<Result<Applied, LeaderRefusal>>(&answer.get_ref().json)
-            {
-                return Ok(applied);
-            }
-        }
-        Err(ConsensusError::NoLeader)
+        self.peers.offer(&state, self.me, &frame).await
     }
 
     async fn forward_read_index(
@@ -480,6 +469,44 @@ impl RaftShared {
             .wait_for(|progress| progress.index >= index)
             .await
             .is_ok()
+    }
+}
+
+impl Peers {
+    /// Commits a command of the member `me`, which has no open log.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no member of `state` is the leader.
+    pub async fn write_without_log(
+        &self,
+        state: &ClusterState,
+        me: MemberId,
+        author: &Author,
+        command: &Command,
+    ) -> Result<Applied, ConsensusError> {
+        let frame = super::network::encode(&(author, command)).map_err(failed)?;
+        self.offer(state, me, &frame).await
+    }
+
+    async fn offer(
+        &self,
+        state: &ClusterState,
+        me: MemberId,
+        frame: &Frame,
+    ) -> Result<Applied, ConsensusError> {
+        for node in state.nodes.values() {
+            let mut client = self.client(&node.cluster_address).map_err(failed)?;
+            if node.member != me
+                && let Ok(Ok(answer)) =
+                    tokio::time::timeout(WRITE_TIMEOUT, client.propose(frame.clone())).await
+                && let Ok(Ok(applied)) =
+                    serde_json::from_slice::<Result<Applied, LeaderRefusal>>(&answer.get_ref().json)
+            {
+                return Ok(applied);
+            }
+        }
+        Err(ConsensusError::NoLeader)
     }
 }
 

@@ -139,6 +139,9 @@ pub struct NodeReport {
     /// The last upgrade, if it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_upgrade: Option<FailedUpgrade>,
+    /// True if the node has left the cluster because it cannot write to its data directory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_disk_full: bool,
 }
 
 /// A failed upgrade, after which the node kept its previous version.
@@ -249,6 +252,12 @@ impl Node {
                 (status, _) => status,
             },
         }
+    }
+
+    /// Returns true if the node has reported that it stays out of the cluster until it has space.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        let report = self.report.as_ref();
+        report.is_some_and(|report| report.is_disk_full)
     }
 
     /// Returns true if only a drain keeps the node from being ready.

@@ -29,6 +29,8 @@ pub enum NodeFinding {
     ComparedStore(Option<StoreConflict>),
     /// Programs on its host listen on these ports, which no deployment publishes.
     Listens(BTreeSet<(u16, Protocol)>),
+    /// It cannot write to its data directory. Its next report withdraws this.
+    DiskFull,
 }
 
 /// A saved state that contradicts the cluster's own.

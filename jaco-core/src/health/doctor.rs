@@ -31,6 +31,9 @@ use crate::time::format_duration;
 /// Maximum age of the last backup if no schedule is set.
 const BACKUP_DUE: Duration = Duration::from_secs(7 * 86_400);
 
+/// The problem of a node that cannot write its log.
+const DISK_FULL: &str = "node has left the cluster because its disk is full or failing";
+
 /// The output of `jaco doctor`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Diagnosis {
@@ -559,6 +562,10 @@ fn of_node(state: &ClusterState, node: &Node) -> Vec<Problem> {
     match node.status() {
         NodeStatus::Unreachable => {
             let problem = match node_loss::services_down(state, name) {
+                Some(services) if node.is_disk_full() => {
+                    format!("{DISK_FULL}; services that depend on it: {services}")
+                }
+                None if node.is_disk_full() => DISK_FULL.to_owned(),
                 Some(services) => format!("node is unreachable; services down: {services}"),
                 None => "node is unreachable".to_owned(),
             };

@@ -58,8 +58,14 @@ pub(crate) fn services_down(state: &ClusterState, node: &NodeName) -> Option<Str
 
 /// Returns the steps to take for an unreachable node, with a line for each of its volumes.
 pub(crate) fn advice(state: &ClusterState, node: &NodeName) -> String {
-    let remove = format!("`jaco node remove {node} --force`");
+    // Its containers still run, so a restore or a promotion would lose what they write.
+    if state.node(node).is_ok_and(|node| node.is_disk_full()) {
+        return "free space for its data directory; it then rejoins by itself, with its data. If \
+                the disk has failed, see `jaco explain storage_failed`"
+            .to_owned();
+    }
 
+    let remove = format!("`jaco node remove {node} --force`");
     match volume_lines(state, node) {
         Some(volumes) => format!(
             "start the host and jacod. If it is lost for good, recover its volumes first:\n\

@@ -148,6 +148,9 @@ fn waits_for_node(
 fn loss_reason(state: &ClusterState, name: &NodeName) -> String {
     let node = state.nodes.get(name);
     match node.map(|node| (node.condition, node.unreachable_since)) {
+        _ if node.is_some_and(|node| node.is_disk_full()) => {
+            format!("the disk of {name} is full or failing")
+        }
         Some((NodeCondition::Unreachable, Some(since))) => {
             format!("node {name} has been unreachable since {since}")
         }

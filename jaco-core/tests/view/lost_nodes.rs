@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::cluster::node::{NodeCondition, NodeStatus};
+use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::cluster::volume_copies::CopyRecord;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::health::doctor::diagnose;
 use jaco_core::health::view::cluster;
+use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::status::node_loss::explain_refusal;
@@ -167,4 +169,25 @@ fn exec_enters_a_starting_replica_unless_its_node_is_lost() {
 
     lose(&mut cluster, web.node.as_str());
     assert!(exec_target(&cluster.state, "shop/web").is_err());
+}
+
+#[test]
+fn full_disk_is_the_reason_until_the_next_report() {
+    let mut cluster = Cluster::of(3);
+    let node = NodeName::new("n3");
+    let report = Box::new(cluster.state.nodes[&node].report.clone().unwrap());
+    let finding = |cluster: &Cluster| {
+        let findings = diagnose(&cluster.state, &ConsensusStatus::default(), None).findings;
+        let mut findings = findings.into_iter();
+        findings.find(|finding| finding.node.is_some()).unwrap()
+    };
+
+    cluster.must(Command::ReportOfNode(node.clone(), NodeFinding::DiskFull));
+    lose(&mut cluster, "n3");
+    let full = finding(&cluster);
+    assert!(full.problem.contains("its disk is full"), "{full:?}");
+    assert!(!full.advice.contains("--force"), "{full:?}");
+
+    cluster.must(Command::NodeReport { node, report });
+    assert_eq!(finding(&cluster).problem, "node is unreachable");
 }

@@ -99,6 +99,7 @@ impl Reconciler for HeartbeatLoop {
             closed: self.ingress.failed_listeners().into_iter().collect(),
             host: problems,
             failed_upgrade: self.facts.failed_upgrade(),
+            is_disk_full: false,
         };
 
         if known.is_some_and(|node| node.report.as_ref() != Some(&report)) {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use derive_new::new;
 use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::error::Error;
 use jaco_core::id::NodeName;
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest};
@@ -50,6 +51,12 @@ pub trait MemberAdapters: Send + Sync + 'static {
         identity: &Identity,
         keyring: Arc<dyn Keyring>,
     ) -> anyhow::Result<Arc<dyn NodeAdapters>>;
+
+    /// Offers a report to the other members of a saved state. Returns true if the leader has
+    /// committed it. By default, no member is reached.
+    async fn report_without_log(&self, _: &Identity, _: &ClusterState, _: NodeFinding) -> bool {
+        false
+    }
 }
 
 /// The ports of a member whose log is open.

@@ -13,8 +13,11 @@ use jaco_adapters::raft::{self, Peers, StoppedMember};
 use jaco_adapters::system::SystemClock;
 use jaco_adapters::transport::pki;
 use jaco_adapters::transport::tls::{self, MemberTls};
-use jaco_core::cluster::ClusterState;
+use jaco_core::access::Author;
+use jaco_core::cluster::node_findings::NodeFinding;
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::id::NodeName;
 use jaco_core::ports::control_plane::{Admission, AdmissionRequest};
 use jaco_core::ports::{BlobStore, Keyring, Sealer};
 use jaco_daemon::config::Config;
@@ -110,16 +113,36 @@ impl MemberAdapters for RaftAdapters {
         identity: &Identity,
         keyring: Arc<dyn Keyring>,
     ) -> anyhow::Result<Arc<dyn NodeAdapters>> {
-        let refuses_none: tls::Refused = Arc::new(|_, _| false);
-        let client = tls::member_client(&identity.ca_cert, &tls_identity(identity), refuses_none)?;
-
         Ok(Arc::new(DockerNode {
             config: Arc::clone(&self.config),
             keyring,
-            peers: Peers::new(Arc::new(client.into())),
+            peers: peers_without_log(identity)?,
             metrics: Arc::new(Metrics::new()),
         }))
     }
+
+    async fn report_without_log(
+        &self,
+        identity: &Identity,
+        state: &ClusterState,
+        finding: NodeFinding,
+    ) -> bool {
+        let Ok(peers) = peers_without_log(identity) else {
+            return false;
+        };
+
+        let name = NodeName::new(&identity.hostname);
+        let author = Author::Member(name.clone());
+        let command = Command::ReportOfNode(name, finding);
+        let written = peers.write_without_log(state, identity.member, &author, &command);
+        written.await.is_ok()
+    }
+}
+
+fn peers_without_log(identity: &Identity) -> anyhow::Result<Peers> {
+    let refuses_none: tls::Refused = Arc::new(|_, _| false);
+    let client = tls::member_client(&identity.ca_cert, &tls_identity(identity), refuses_none)?;
+    Ok(Peers::new(Arc::new(client.into())))
 }
 
 async fn open_log(

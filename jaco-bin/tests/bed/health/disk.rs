@@ -90,6 +90,11 @@ fn regression_full_disk_loses_no_write_and_member_rejoins() {
             before + done,
             "the other members accept writes"
         );
+        poll_until(SOON, "the others name the disk", || {
+            let doctor = other.jaco(&["doctor"]).unwrap();
+            String::from_utf8_lossy(&doctor.stdout).contains("its disk is full")
+        })
+        .unwrap();
         std::fs::remove_file(filler).unwrap();
         poll_until(SOON * 3, "it rejoins by itself", || {
             is_ready(other, &full.name())

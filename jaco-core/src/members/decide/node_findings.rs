@@ -17,6 +17,11 @@ use crate::volumes::decide::records::update_node;
 pub(crate) fn apply(state: &mut ClusterState, node: &NodeName, finding: NodeFinding) -> Applied {
     match finding {
         NodeFinding::Moved(api, cluster) => return change_address(state, node, api, cluster),
+        NodeFinding::DiskFull => {
+            return update_node(state, node, |node| {
+                node.report.get_or_insert_default().is_disk_full = true;
+            });
+        }
         NodeFinding::Floating(address, step) => {
             crate::network::decide::floating::apply(state, node, address, step);
         }
