@@ -32,7 +32,8 @@ use std::sync::Arc;
 
 use jaco_core::ports::volume_copies::{WORKER_SOCKET, worker_directory};
 use jaco_core::ports::volume_worker::JobFailure;
-use jaco_core::ports::volume_worker::wire::{ROOT_IDS_VARIABLE, SCRATCH_DIRECTORY};
+use jaco_core::ports::volume_worker::wire::ROOT_IDS_VARIABLE;
+use rustix::process::{Resource, getrlimit, setrlimit};
 
 pub use import::{send_folder, write_stream};
 use link::DaemonLink;
@@ -49,10 +50,14 @@ pub fn serve() -> io::Result<()> {
     let (link, jobs) = DaemonLink::connect(UnixStream::connect(WORKER_SOCKET)?)?;
     report_panics(Arc::clone(&link));
 
+    // Each clone of a file stays open until it is uploaded.
+    let mut open_files = getrlimit(Resource::Nofile);
+    open_files.current = open_files.maximum;
+    let _ = setrlimit(Resource::Nofile, open_files);
+
     let root_ids = std::env::var(ROOT_IDS_VARIABLE).unwrap_or_default();
     let host = WorkerHost {
         volumes: worker_directory("").into(),
-        scratch: SCRATCH_DIRECTORY.into(),
         root_ids: RootIds::parse(&root_ids).unwrap_or_default(),
     };
 

@@ -12,7 +12,7 @@ use jaco_core::time::Timestamp;
 
 use crate::failure::{IoContext, JobResult};
 
-pub(crate) struct MarkFolder(PathBuf);
+pub(crate) struct MarkFolder(pub(crate) PathBuf);
 
 impl MarkFolder {
     /// Finds the folder among the mounts of a volume.

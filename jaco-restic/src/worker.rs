@@ -21,8 +21,6 @@ use crate::{edits, import};
 pub struct WorkerHost {
     /// The directory with one directory for each volume, in which the mounts are.
     pub volumes: PathBuf,
-    /// A directory for temporary files, on the disk of the volumes.
-    pub scratch: PathBuf,
     pub root_ids: RootIds,
 }
 
@@ -219,7 +217,7 @@ impl Worker {
             repository => repository?,
         };
 
-        let scratch = self.host.scratch.join(&request.volume);
+        let scratch = self.marks(request).0;
         let root = self.place(request).data;
         let capture = Capture::begin(repository, root, scratch, origin, self.host.root_ids)?;
         self.captures.insert(request.volume.clone(), capture);

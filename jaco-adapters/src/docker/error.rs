@@ -8,6 +8,8 @@ use std::error::Error as StdError;
 use bollard::errors::Error;
 use jaco_core::ports::RuntimeError;
 
+const NO_SPACE: &str = "no space left on device";
+
 /// The reason why a call to the engine failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DockerFailure {
@@ -53,7 +55,7 @@ impl DockerFailure {
 
     /// Returns true if the engine's disk is full.
     pub(super) fn is_disk_full(&self) -> bool {
-        matches!(self, Self::Refused { reason, .. } if reason.contains("no space left on device"))
+        matches!(self, Self::Refused { reason, .. } if reason.contains(NO_SPACE))
     }
 }
 
@@ -96,6 +98,16 @@ impl From<DockerFailure> for RuntimeError {
                 RuntimeError::Refused(format!("unexpected response from Docker: {reason}"))
             }
         }
+    }
+}
+
+/// Distinguishes a full disk from other refusals.
+pub(super) fn detect_full_disk(error: RuntimeError) -> RuntimeError {
+    match error {
+        RuntimeError::Refused(reason) if reason.contains(NO_SPACE) => {
+            RuntimeError::DiskFull(reason)
+        }
+        _ => error,
     }
 }
 

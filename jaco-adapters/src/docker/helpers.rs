@@ -12,6 +12,7 @@ use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts};
 use jaco_core::ports::volume_store::VolumeStore;
 
+use super::error::detect_full_disk;
 use super::helper_set::DockerHelpers;
 use super::idle_helper::{mount, remove};
 use super::launch::{confined, local_error, unique_name};
@@ -26,7 +27,7 @@ const CHECK_CPU_SHARES: i64 = 256;
 #[async_trait]
 impl VolumeHelpers for DockerHelpers {
     async fn worker(&self, wanted: &WorkerMounts) -> Result<Box<dyn VolumeWorker>, RuntimeError> {
-        let (stream, container) = self.start_worker(wanted).await?;
+        let (stream, container) = self.start_worker(wanted).await.map_err(detect_full_disk)?;
         Ok(Box::new(ContainerWorker { stream, container }))
     }
 

@@ -1,19 +1,15 @@
 //! Starts the container of a worker, with its mounts and limits.
 
-use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bollard::models::{ContainerUpdateBody, Mount, MountVolumeOptions};
+use bollard::models::{ContainerUpdateBody, Mount};
 use bollard::query_parameters::InspectContainerOptions;
-use jaco_core::node::containers::labels::SCRATCH_LABEL;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{WORKER_SOCKET, WorkerMounts, worker_directory};
-use jaco_core::ports::volume_worker::wire::{
-    DATA, HOME, MARKS, ROOT_IDS_VARIABLE, SCRATCH_DIRECTORY,
-};
+use jaco_core::ports::volume_worker::wire::{DATA, HOME, MARKS, ROOT_IDS_VARIABLE};
 use tokio::net::{UnixListener, UnixStream};
 
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
@@ -130,9 +126,6 @@ impl DockerHelpers {
             }
         }
 
-        if !mounts.is_empty() {
-            mounts.push(scratch_mount());
-        }
         Ok(MountedVolumes {
             mounts,
             binds,
@@ -230,22 +223,6 @@ async fn remapped_root(
     let mut options = info.security_options.into_iter().flatten();
     let is_remapped = options.any(|option| option == "name=userns");
     Ok(is_remapped.then(|| ids.to_owned()))
-}
-
-/// Returns a volume without a name, which is removed with its container. It is on the disk of the
-/// other volumes, so their files can be cloned to it while they are mounted read-only.
-fn scratch_mount() -> Mount {
-    let labels = HashMap::from([(SCRATCH_LABEL.to_owned(), String::new())]);
-
-    Mount {
-        source: None,
-        volume_options: Some(MountVolumeOptions {
-            no_copy: Some(true),
-            labels: Some(labels),
-            ..Default::default()
-        }),
-        ..mount("", SCRATCH_DIRECTORY)
-    }
 }
 
 /// A socket file that is removed when this is dropped.

@@ -188,6 +188,9 @@ pub enum RuntimeError {
     /// A volume with this name exists and does not belong to the deployment.
     #[error("volume \"{0}\" exists and does not belong to this deployment")]
     VolumeNotOwned(String),
+    /// The engine's disk has no room for a worker or its volumes.
+    #[error("Docker's disk is full: {0}")]
+    DiskFull(String),
     /// The engine rejected the request with this message.
     #[error("{0}")]
     Refused(String),
@@ -198,7 +201,9 @@ impl RuntimeError {
     /// just `docker_error`.
     pub fn code(&self) -> ErrorCode {
         match self {
-            RuntimeError::Unreachable(_) | RuntimeError::Refused(_) => ErrorCode::DockerError,
+            RuntimeError::Unreachable(_) | RuntimeError::DiskFull(_) | RuntimeError::Refused(_) => {
+                ErrorCode::DockerError
+            }
             RuntimeError::Pull(_) => ErrorCode::ImagePullFailed,
             RuntimeError::ExternalVolumeMissing(_) => ErrorCode::ExternalVolumeMissing,
             RuntimeError::Denied(_) => ErrorCode::PermissionDenied,

@@ -200,16 +200,14 @@ impl JobFailure {
 pub mod wire {
     use super::{Deserialize, FileCall, JobFailure, JobOutcome, JobRequest, Serialize};
 
-    /// A directory in the worker's container, on the disk of the volumes. It is removed with the
-    /// container.
-    pub const SCRATCH_DIRECTORY: &str = "/scratch";
     /// The name, below a volume's directory in the container, of the mount of the directory in
     /// which the engine keeps the volume.
     pub const HOME: &str = "home";
     /// The name of the volume's data in [`HOME`].
     pub const DATA: &str = "_data";
     /// The directory in [`HOME`] that marks the volume's generation. If the volume is read-only,
-    /// it is mounted by itself, next to where [`HOME`] would be.
+    /// it is mounted by itself, next to where [`HOME`] would be. It also holds the worker's
+    /// temporary files, which have no names.
     pub const MARKS: &str = "jaco-generation";
     /// The environment variable with the host's IDs of the containers' root, as `<uid>.<gid>`.
     pub const ROOT_IDS_VARIABLE: &str = "JACO_ROOT_IDS";

@@ -11,7 +11,7 @@ pub(crate) enum CopyError {
     /// The text of a worker, a command or another node.
     #[error("{0}")]
     Failed(String),
-    /// A snapshot cannot be unpacked next to the volume's data, which is unchanged.
+    /// A disk has no room for a copy or a worker. The volume's data is unchanged.
     #[error("{0}")]
     NoRoom(String),
     /// Data of a snapshot is missing from its repository, or damaged.
@@ -22,7 +22,7 @@ pub(crate) enum CopyError {
     #[error("{}", .0.message)]
     Refused(#[from] jaco_core::error::Error),
     #[error(transparent)]
-    Engine(#[from] RuntimeError),
+    Engine(RuntimeError),
     #[error(transparent)]
     Store(#[from] BackupError),
     #[error(transparent)]
@@ -40,6 +40,15 @@ impl From<JobFailure> for CopyError {
             JobFailureKind::Damaged => Self::Damaged(failure.message),
             JobFailureKind::WrongPassword => Self::WrongPassword(failure.message),
             _ => Self::Failed(failure.message),
+        }
+    }
+}
+
+impl From<RuntimeError> for CopyError {
+    fn from(error: RuntimeError) -> Self {
+        match error {
+            RuntimeError::DiskFull(_) => Self::NoRoom(error.to_string()),
+            _ => Self::Engine(error),
         }
     }
 }

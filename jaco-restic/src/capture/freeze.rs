@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::fs::File;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use rustix::fs::SeekFrom;
 use rustix::io::Errno;
@@ -41,7 +41,7 @@ pub(super) struct FrozenFile {
 }
 
 pub(super) enum FrozenContents {
-    Clone(PathBuf),
+    Clone(File),
     Segments(Vec<FrozenSegment>),
 }
 
@@ -73,7 +73,7 @@ pub(super) struct Patch {
 /// A changed file whose segments have not been read yet.
 struct OpenedFile {
     attributes: Vec<Attribute>,
-    clone: Option<PathBuf>,
+    clone: Option<File>,
     /// Empty if there is a clone.
     segments: Vec<Segment>,
 }
@@ -124,7 +124,7 @@ impl Freezer<'_> {
         let attributes = attributes::of_file(&file).or_cannot("read", &entry.path)?;
 
         let wants_clone = self.block_hashes.is_none() && entry.stat.size >= LARGE_FILE_BYTES;
-        let clone = wants_clone.then(|| self.scratch.clone_file(&file, changed.position));
+        let clone = wants_clone.then(|| self.scratch.clone_file(&file));
         let clone = clone.flatten();
         let mut segments = match clone {
             Some(_) => Vec::new(),

@@ -223,7 +223,7 @@ impl Capture {
                 reader: BlobReader::new(&self.repository, index),
                 writer,
             };
-            thawer.thaw(&std::mem::take(&mut self.frozen), &mut self.entries)?;
+            thawer.thaw(std::mem::take(&mut self.frozen), &mut self.entries)?;
             store_volume(writer, &self.entries, label.deployment)
         };
         let (tree, added) = BlobWriter::run(&self.repository, &mut self.index, store)?;

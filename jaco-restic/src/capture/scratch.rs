@@ -1,6 +1,6 @@
 //! The temporary files that hold a volume's changes from the pause until their upload.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -8,13 +8,13 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use jaco_core::ports::volume_worker::JobFailure;
-use rustix::fs::ioctl_ficlone;
+use rustix::fs::{Mode, OFlags, ioctl_ficlone};
 use rustix::io::Errno;
 
 use crate::disk::DiskSpace;
 use crate::failure::JobResult;
 
-/// A directory that is removed when this is dropped, or else with the worker's container.
+/// Files without names in a directory on the volume's disk. No crash leaves one behind.
 pub(super) struct Scratch {
     directory: PathBuf,
     /// Created on first use. `None` if that failed.
@@ -40,8 +40,8 @@ impl Scratch {
     /// blocks that the service writes while the clones exist.
     pub(super) fn can_clone_from(&self, root: &Path) -> bool {
         let probe = || {
-            let source = self.create("probe-source")?;
-            let target = self.create("probe-target")?;
+            let source = self.create()?;
+            let target = self.create()?;
             ioctl_ficlone(&target, &source)?;
 
             // A directory cannot be cloned, but the kernel rejects an unsuitable mount first.
@@ -50,11 +50,11 @@ impl Scratch {
         probe().unwrap_or(false) && self.space().spare() > 0
     }
 
-    /// Clones a file. Returns the clone's path, or `None` if that failed.
-    pub(super) fn clone_file(&self, source: &File, number: usize) -> Option<PathBuf> {
-        let name = format!("clone-{number}");
-        ioctl_ficlone(self.create(&name).ok()?, source).ok()?;
-        Some(self.directory.join(name))
+    /// Returns a clone of a file, or `None` if that failed.
+    pub(super) fn clone_file(&self, source: &File) -> Option<File> {
+        let clone = self.create().ok()?;
+        ioctl_ficlone(&clone, source).ok()?;
+        Some(clone)
     }
 
     /// Fails if the disk is nearly full. Dropping the clones then frees their old blocks.
@@ -70,7 +70,7 @@ impl Scratch {
     pub(super) fn save(&self, bytes: &[u8]) -> Option<u64> {
         let spool = self.spool.get_or_init(|| {
             Some(Spool {
-                file: self.create("spool").ok()?,
+                file: self.create().ok()?,
                 length: AtomicU64::new(0),
                 // The other half is for the services, and for other copies at the same time.
                 max_length: self.space().spare() / 2,
@@ -94,24 +94,14 @@ impl Scratch {
 
     pub(super) fn clear(&mut self) {
         self.spool.take();
-        drop(fs::remove_dir_all(&self.directory));
     }
 
     fn space(&self) -> DiskSpace {
         DiskSpace::of(&self.directory).unwrap_or_default()
     }
 
-    fn create(&self, name: &str) -> io::Result<File> {
-        fs::create_dir_all(&self.directory)?;
-
-        let mut options = File::options();
-        options.read(true).write(true).create(true).truncate(true);
-        options.open(self.directory.join(name))
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        self.clear();
+    fn create(&self) -> io::Result<File> {
+        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+        Ok(rustix::fs::open(&self.directory, flags, Mode::RUSR)?.into())
     }
 }

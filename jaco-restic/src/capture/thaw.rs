@@ -1,6 +1,6 @@
 //! Uploads the contents that files had during a pause, after the containers have resumed.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -27,10 +27,10 @@ pub(super) struct Thawer<'a> {
 
 impl Thawer<'_> {
     /// Uploads the frozen files, and completes their entries.
-    pub(super) fn thaw(&self, frozen: &[FrozenFile], entries: &mut [Entry]) -> JobResult<()> {
+    pub(super) fn thaw(&self, frozen: Vec<FrozenFile>, entries: &mut [Entry]) -> JobResult<()> {
         for file in frozen {
             let entry = &mut entries[file.position];
-            let chunks = match &file.contents {
+            let chunks = match file.contents {
                 FrozenContents::Clone(clone) => self.store_clone(clone, entry)?,
                 FrozenContents::Segments(segments) => {
                     parallel::map(segments.iter(), |segment| match segment {
@@ -48,15 +48,11 @@ impl Thawer<'_> {
         Ok(())
     }
 
-    fn store_clone(&self, clone: &Path, entry: &Entry) -> JobResult<Vec<Chunk>> {
-        let action = "read the clone of";
-        let file = File::open(clone).or_cannot(action, &entry.path)?;
-        drop(fs::remove_file(clone));
-
-        parallel::map(self.chunker.chunks(file, entry.stat.size), |data| {
+    fn store_clone(&self, clone: File, entry: &Entry) -> JobResult<Vec<Chunk>> {
+        parallel::map(self.chunker.chunks(clone, entry.stat.size), |data| {
             self.scratch.require_room()?;
             self.writer
-                .store_chunk(&data.or_cannot(action, &entry.path)?)
+                .store_chunk(&data.or_cannot("read the clone of", &entry.path)?)
         })
     }
 

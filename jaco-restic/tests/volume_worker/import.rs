@@ -34,7 +34,6 @@ fn receive(disk: &Disk, stream: Vec<u8>) -> Result<Listing, JobFailure> {
     let target = Volume::new(disk, &MemoryStore::shared());
     let host = WorkerHost {
         volumes: target.home().ancestors().nth(2).unwrap().to_owned(),
-        scratch: target.scratch(),
         root_ids: RootIds::default(),
     };
 

@@ -57,7 +57,7 @@ fn copy_busy_table(
 
     scatter_writes(&volume, 3);
     let id = volume.seal();
-    assert!(!volume.scratch().exists());
+    assert!(volume.temporary_files().is_empty());
     assert_same(&restored(&Disk::in_memory(""), store, &id), &paused);
 }
 
@@ -79,7 +79,7 @@ fn pause_on_ext4_saves_only_the_changed_blocks() {
     let disk = Disk::formatted("ext4");
     copy_busy_table(&disk, &MemoryStore::on_node(), |volume, traffic| {
         assert_eq!(traffic.read + traffic.written, 0);
-        let saved = volume.scratch().join("spool").metadata().unwrap().len();
+        let saved = volume.temporary_files()[0].metadata().unwrap().len();
         assert!(saved < TABLE_BYTES as u64 / 4, "{saved}");
     });
 }
@@ -109,8 +109,9 @@ fn pause_on_xfs_clones_large_files() {
     let disk = Disk::formatted("xfs");
     copy_busy_table(&disk, &MemoryStore::on_node(), |volume, traffic| {
         assert_eq!(traffic.read + traffic.written, 0);
-        let clone = fs::read(volume.scratch().join("clone-2")).unwrap();
-        assert!(clone == fs::read(volume.path("table")).unwrap());
+        let table = fs::read(volume.path("table")).unwrap();
+        let files = volume.temporary_files();
+        assert!(files.iter().any(|file| fs::read(file).unwrap() == table));
     });
 }
 
@@ -119,7 +120,7 @@ fn pause_on_a_full_disk_uploads_instead() {
     let disk = Disk::in_memory("size=12600k");
     copy_busy_table(&disk, &MemoryStore::on_node(), |volume, traffic| {
         assert!(traffic.written > TABLE_BYTES / 2, "{traffic:?}");
-        assert_eq!(volume.scratch().join("spool").metadata().unwrap().len(), 0);
+        assert_eq!(volume.temporary_files()[0].metadata().unwrap().len(), 0);
     });
 }
 

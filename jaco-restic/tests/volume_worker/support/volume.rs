@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use jaco_core::ports::volume_copies::WorkerStep;
+use jaco_core::ports::volume_worker::wire::MARKS;
 use jaco_core::ports::volume_worker::{
     JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
 };
@@ -67,8 +68,13 @@ impl Volume {
         self.directory.path().join("db/home")
     }
 
-    pub(crate) fn scratch(&self) -> PathBuf {
-        self.directory.path().join("scratch/db")
+    /// Returns paths through which the worker's temporary files can be read.
+    pub(crate) fn temporary_files(&self) -> Vec<PathBuf> {
+        let folder = self.home().join(MARKS);
+        let open = fs::read_dir("/proc/self/fd").unwrap().flatten();
+        open.map(|file| file.path())
+            .filter(|path| fs::read_link(path).is_ok_and(|target| target.starts_with(&folder)))
+            .collect()
     }
 
     pub(crate) fn path(&self, relative: &str) -> PathBuf {
@@ -120,6 +126,8 @@ impl Volume {
 
     #[track_caller]
     pub(crate) fn draft(&mut self, precedes_pause: bool) {
+        // The engine creates this folder for its mount.
+        fs::create_dir_all(self.home().join(MARKS)).unwrap();
         self.job(WorkerJob::Draft {
             origin: ORIGIN.to_owned(),
             precedes_pause,
@@ -182,7 +190,6 @@ pub(crate) fn next_time() -> Timestamp {
 fn worker(directory: &TempDir, store: &Arc<MemoryStore>, root_ids: RootIds) -> Worker {
     let host = WorkerHost {
         volumes: directory.path().to_owned(),
-        scratch: directory.path().join("scratch"),
         root_ids,
     };
     Worker::new(Arc::clone(store) as _, host)
