@@ -83,14 +83,22 @@ impl NodeComponents {
             Arc::clone(&ports.volumes.store),
         ));
         let backups = media.map(|media| store_service(link, &daemon.crypto, media, &ports.volumes));
-        let (volumes, locks) = open_volumes(config, member, &ports.volumes, &unnamed, backups)?;
         let repositories = Arc::new(NodeRepositories {
             member: member.clone(),
             files: Arc::clone(&ports.volumes.standby),
             directory: config.data_dir.join(STANDBY_DIR),
             disk: Arc::clone(&daemon.disk),
             used_at: Default::default(),
+            exporting: Default::default(),
         });
+        let (volumes, locks) = open_volumes(
+            config,
+            member,
+            &ports.volumes,
+            &unnamed,
+            backups,
+            &repositories,
+        )?;
 
         let checks = Arc::new(MemberChecks {
             member: member.clone(),
@@ -207,6 +215,7 @@ fn open_volumes(
     ports: &VolumePorts,
     unnamed: &Arc<NodeUnnamedVolumes>,
     backups: Option<StoreService>,
+    repositories: &Arc<NodeRepositories>,
 ) -> anyhow::Result<(Arc<VolumeService>, Arc<VolumeLocks>)> {
     let data_dir = &config.data_dir;
     let locks = VolumeLocks::open(member, data_dir, Arc::clone(&ports.helpers))
@@ -226,6 +235,14 @@ fn open_volumes(
     )
     .context("read the copies of relative binds")?;
 
-    let volumes = VolumeService::new(config, member, ports, Arc::clone(unnamed), presence, binds);
+    let volumes = VolumeService::new(
+        config,
+        member,
+        ports,
+        Arc::clone(unnamed),
+        presence,
+        binds,
+        Arc::clone(repositories),
+    );
     Ok((Arc::new(volumes), locks))
 }

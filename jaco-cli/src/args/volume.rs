@@ -98,7 +98,7 @@ pub(crate) struct ExportVolumeArgs {
     pub(crate) volume: VolumeName,
     /// File to write, or - for standard output
     pub(crate) file: PathBuf,
-    /// Do not pause the containers that use the volume
+    /// Read the files while they change, without a snapshot or a pause
     #[arg(long)]
     pub(crate) live: bool,
     /// Encrypt the archive with the cluster's state key

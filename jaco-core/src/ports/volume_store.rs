@@ -104,8 +104,7 @@ pub trait NodeVolumes: Send + Sync + 'static {
     /// Lists the volumes of the cluster's deployments.
     async fn list(&self) -> Result<Vec<LocalVolume>, String>;
 
-    /// Returns the contents of a volume as an archive. Unless `live` is set, the containers that
-    /// mount it are paused during the copy.
+    /// Returns the contents of a volume as an archive: those of a snapshot, unless `live` is set.
     async fn read(&self, id: &VolumeId, live: bool) -> Result<Box<dyn Archive>, String>;
 
     /// Restores an archive into a new or empty volume. The volume is removed on failure.

@@ -1,7 +1,10 @@
 //! The error of all work on copies of volumes.
 
+use std::time::Duration;
+
 use jaco_core::ports::volume_worker::{JobFailure, JobFailureKind};
 use jaco_core::ports::{BackupStoreError, RuntimeError};
+use jaco_core::time::format_duration;
 
 use crate::ports::BackupError;
 
@@ -17,6 +20,12 @@ pub(crate) enum CopyError {
     /// Data of a snapshot is missing from its repository, or damaged.
     #[error("{0}")]
     Damaged(String),
+    #[error(
+        "the containers would have been paused for more than {}; raise `pause` in jaco.yaml, or \
+         back up a dump with `pause: off`",
+        format_duration(*.0)
+    )]
+    LongPause(Duration),
     #[error("{0}")]
     WrongPassword(String),
     #[error("{}", .0.message)]

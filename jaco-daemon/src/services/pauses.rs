@@ -8,19 +8,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use futures::FutureExt;
 use futures::future::RemoteHandle;
 use jaco_core::id::ReplicaId;
-use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::volume_store::VolumeStore;
-use tokio::sync::{Mutex, OwnedRwLockReadGuard, RwLock, mpsc, oneshot, watch};
+use tokio::sync::{Mutex, OwnedRwLockReadGuard, RwLock, watch};
 
 use crate::ports::{Executor, FileSystem};
 
-/// Maximum time that a copy waits for a stalled client while containers are paused.
-pub(super) const MAX_STALL: Duration = Duration::from_secs(60);
 /// Interval between attempts to resume a container.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The time without an extension after which the guard ends a pause.
@@ -28,7 +23,7 @@ const GUARD_LIMIT: Duration = Duration::from_secs(5);
 const EXTEND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The paused replicas of this node.
-pub(super) struct Pauses {
+pub(crate) struct Pauses {
     executor: Arc<dyn Executor>,
     files: Arc<dyn FileSystem>,
     store: Arc<dyn VolumeStore>,
@@ -216,16 +211,6 @@ fn left_paused(files: &dyn FileSystem, markers: &Path) -> Vec<ReplicaId> {
         .collect()
 }
 
-impl Paused {
-    /// Ends the pause. Returns true if the guard may have done so earlier, during a stall.
-    fn end_was_early(mut self) -> bool {
-        let extension = self.extension.take();
-        extension.is_some_and(|task| {
-            task.now_or_never().is_some() || !self.pauses.guard.extend_pauses(GUARD_LIMIT)
-        })
-    }
-}
-
 impl Drop for Paused {
     fn drop(&mut self) {
         self.extension = None;
@@ -238,78 +223,15 @@ impl Drop for Paused {
     }
 }
 
-/// Wraps a volume's archive so that its containers stay paused until it has been read to the end,
-/// or until the client has read nothing for `max_stall`.
-pub(super) fn while_paused(
-    mut archive: Box<dyn Archive>,
-    paused: Paused,
-    max_stall: Duration,
-) -> Box<dyn Archive> {
-    let (sender, chunks) = mpsc::channel(1);
-    let (stalled, has_stalled) = oneshot::channel();
-
-    let executor = Arc::clone(&paused.pauses.executor);
-    executor.spawn(Box::pin(async move {
-        loop {
-            let next = tokio::select! {
-                biased;
-                next = archive.next() => next,
-                () = sender.closed() => return,
-            };
-            let Some(chunk) = next else {
-                if paused.end_was_early() {
-                    let _ = stalled.send("the containers resumed during the copy".to_owned());
-                }
-                return;
-            };
-
-            match tokio::time::timeout(max_stall, sender.send(chunk)).await {
-                Ok(Ok(())) => {}
-                Ok(Err(_)) => return,
-                Err(_) => {
-                    let limit = max_stall.as_secs();
-                    let reason = format!(
-                        "the client read nothing for {limit} s; the containers that use the \
-                         volume cannot stay paused any longer"
-                    );
-                    let _ = stalled.send(reason);
-                    return;
-                }
-            }
-        }
-    }));
-
-    Box::new(VolumeExport {
-        chunks,
-        has_stalled: Some(has_stalled),
-    })
-}
-
-struct VolumeExport {
-    chunks: mpsc::Receiver<Result<Vec<u8>, String>>,
-    /// Receives the reason if the copy was aborted.
-    has_stalled: Option<oneshot::Receiver<String>>,
-}
-
-#[async_trait]
-impl Archive for VolumeExport {
-    async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        if let Some(chunk) = self.chunks.recv().await {
-            return Some(chunk);
-        }
-
-        let reason = self.has_stalled.take()?.await;
-        reason.ok().map(Err)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
+    use async_trait::async_trait;
     use jaco_core::id::ClusterId;
     use jaco_core::manifest::spec::VolumeSpec;
     use jaco_core::ports::RuntimeError;
+    use jaco_core::ports::container_runtime::Archive;
     use jaco_core::ports::volume_store::LocalVolume;
     use jaco_core::volumes::OwnedVolume;
     use tokio::time::timeout;
@@ -362,13 +284,6 @@ mod tests {
         }
     }
 
-    impl SlowEngine {
-        async fn resumed(&self) {
-            let mut paused = self.paused.subscribe();
-            paused.wait_for(BTreeSet::is_empty).await.unwrap();
-        }
-    }
-
     /// A guard that cannot be started.
     struct NoGuard;
 
@@ -389,16 +304,6 @@ mod tests {
         }
         fn has_killed(&self, _: &str) -> bool {
             unreachable!()
-        }
-    }
-
-    /// An archive that never ends.
-    struct Endless;
-
-    #[async_trait]
-    impl Archive for Endless {
-        async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-            Some(Ok(vec![0]))
         }
     }
 
@@ -425,39 +330,17 @@ mod tests {
 
         let deferral = pauses.defer(&database).await;
         let mut beginning = Box::pin(pauses.begin(replicas()));
-        assert!(timeout(MAX_STALL, &mut beginning).await.is_err());
+        assert!(timeout(GUARD_LIMIT, &mut beginning).await.is_err());
         drop(deferral);
         let paused = beginning.await;
 
         let mut waiting = Box::pin(pauses.defer(&database));
-        assert!(timeout(MAX_STALL, &mut waiting).await.is_err());
+        assert!(timeout(GUARD_LIMIT, &mut waiting).await.is_err());
         drop(pauses.defer(&ReplicaId::new("shop-web-1")).await);
 
         drop(paused);
         let _deferral = waiting.await;
         assert!(engine.paused.borrow().is_empty());
-    }
-
-    #[tokio::test]
-    async fn containers_resume_when_client_disconnects_or_stalls() {
-        let engine = Arc::new(SlowEngine::default());
-        let dir = tempfile::tempdir().unwrap();
-        let pauses = open(&engine, dir.path().join("paused"));
-        let paused = pauses.begin(replicas()).await;
-        assert!(!engine.paused.borrow().is_empty());
-        let mut left = while_paused(Box::new(Endless), paused, MAX_STALL);
-        assert!(left.next().await.unwrap().is_ok());
-        drop(left);
-        engine.resumed().await;
-
-        let paused = pauses.begin(replicas()).await;
-        let mut stalled = while_paused(Box::new(Endless), paused, Duration::from_millis(1));
-        engine.resumed().await;
-        let mut last = None;
-        while let Some(chunk) = stalled.next().await {
-            last = Some(chunk);
-        }
-        assert!(last.unwrap().is_err());
     }
 
     #[tokio::test]

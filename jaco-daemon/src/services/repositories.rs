@@ -1,4 +1,4 @@
-//! The repositories that this node keeps for standby copies and for volumes that move here.
+//! The repositories that this node keeps for standby copies, exports and volumes that move here.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,6 +22,8 @@ use crate::member::LocalMember;
 
 /// Subdirectory of [`STANDBY_DIR`] for a repository that is being deleted.
 const REMOVED: &str = ".removed";
+/// The folder for the repository of an export. No deployment has a name in upper case.
+pub(super) const EXPORTS: &str = "EXPORT";
 /// Minimum time since its last use before a repository is deleted, so that it does not disappear
 /// between the end of a copy and its record.
 const IDLE_TIME: Duration = Duration::from_secs(60);
@@ -34,9 +36,25 @@ pub(crate) struct NodeRepositories {
     pub(crate) files: Arc<dyn RepositoryFiles>,
     pub(crate) disk: Arc<dyn DataDisk>,
     pub(crate) used_at: Mutex<BTreeMap<PathBuf, Instant>>,
+    /// Locked while [`EXPORTS`] is in use.
+    pub(crate) exporting: tokio::sync::Mutex<()>,
 }
 
 impl NodeRepositories {
+    /// Runs `work`, which may use [`EXPORTS`], and then deletes that folder. Exports take turns.
+    pub(super) async fn with_export<T>(&self, work: impl Future<Output = T>) -> T {
+        let _turn = self.exporting.lock().await;
+        let outcome = work.await;
+
+        // The sweep tries again.
+        let _ = self.delete(&self.directory.join(EXPORTS)).await;
+        outcome
+    }
+
+    fn is_exporting(&self, deployment: &DeploymentName) -> bool {
+        deployment.as_str() == EXPORTS && self.exporting.try_lock().is_err()
+    }
+
     /// Deletes the repositories that are no longer needed.
     pub(crate) async fn sweep(&self) -> io::Result<()> {
         let removed = self.directory.join(REMOVED);
@@ -50,6 +68,7 @@ impl NodeRepositories {
                 let mut used_at = self.used_at.lock();
                 used_at.retain(|_, at| at.elapsed() < IDLE_TIME);
                 if !used_at.contains_key(&path)
+                    && !self.is_exporting(&deployment)
                     && !keeps_repository(&state, node, &deployment, &volume)
                 {
                     // A repository must never be seen with some of its files missing.
@@ -223,7 +242,9 @@ impl RepositoryFiles for NodeRepositories {
         let state = self.member.state();
         let node = &self.member.name;
         let deployment = DeploymentName::new(deployment);
-        let is_allowed = if call.is_change() {
+        let is_allowed = if self.is_exporting(&deployment) {
+            true
+        } else if call.is_change() {
             // Without its `config`, the repository was deleted after the writer opened it.
             let is_intact = self.member.files.exists(&config)
                 || call.path().is_some_and(|path| config.ends_with(path));

@@ -29,7 +29,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::bind_copies::NodeBinds;
-use super::pauses::{MAX_STALL, Pauses, while_paused};
+use super::exports::SnapshotExport;
+use super::pauses::Pauses;
+use super::repositories::NodeRepositories;
 use super::single_job::{self, PeekedArchive};
 use super::unnamed_volumes::NodeUnnamedVolumes;
 use super::volume_presence::VolumePresence;
@@ -60,7 +62,8 @@ pub(crate) struct VolumeService {
     filling: PathBuf,
     /// Volumes that are being filled or were left partially filled.
     unfinished: watch::Sender<BTreeSet<String>>,
-    pauses: Arc<Pauses>,
+    pub(crate) pauses: Arc<Pauses>,
+    repositories: Arc<NodeRepositories>,
     /// True once the helper containers of an earlier daemon have been removed.
     is_clean: watch::Sender<bool>,
 }
@@ -74,6 +77,7 @@ impl VolumeService {
         unnamed: Arc<NodeUnnamedVolumes>,
         presence: VolumePresence,
         binds: NodeBinds,
+        repositories: Arc<NodeRepositories>,
     ) -> Self {
         let filling = config.data_dir.join(FILLING);
         let unfinished = member.files.list(&filling).into_iter();
@@ -95,6 +99,7 @@ impl VolumeService {
             filling,
             unfinished: watch::Sender::new(unfinished.collect()),
             pauses,
+            repositories,
             is_clean: watch::Sender::new(false),
         }
     }
@@ -203,19 +208,30 @@ impl VolumeService {
             return Err(VolumeError::Missing.into());
         }
 
-        let state = self.member.consensus.snapshot();
-        let users: Vec<ReplicaId> = if live {
-            Vec::new()
-        } else {
-            volume_users(&state, id).into_iter().cloned().collect()
-        };
-        if users.is_empty() {
+        if live || volume_users(&self.member.state(), id).is_empty() {
             return Ok(self.store.read(&name).await.map_err(VolumeError::Engine)?);
         }
 
-        let paused = self.pauses.begin(users).await;
-        let archive = self.store.read(&name).await.map_err(VolumeError::Engine)?;
-        Ok(while_paused(archive, paused, MAX_STALL))
+        self.cleaned_up().await;
+        let labels = self
+            .store
+            .labels(&name)
+            .await
+            .map_err(VolumeError::Engine)?;
+        let export = SnapshotExport {
+            member: self.member.clone(),
+            store: Arc::clone(&self.store),
+            helpers: Arc::clone(&self.helpers),
+            repositories: Arc::clone(&self.repositories),
+            pauses: Arc::clone(&self.pauses),
+            id: id.clone(),
+            volume: VolumeSpec {
+                engine_name: name,
+                labels: labels.unwrap_or_default(),
+                ..VolumeSpec::default()
+            },
+        };
+        Ok(export.start())
     }
 
     /// Waits until this node's state shows that `access` to the volume was granted.

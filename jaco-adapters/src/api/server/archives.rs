@@ -11,8 +11,7 @@ use tonic::{Response, Status};
 
 use super::{Api, RIGHTS_CHECK_INTERVAL, refuse};
 
-/// Maximum time to wait for a stalled reader, since containers may be paused until the archive
-/// ends.
+/// Maximum time to wait for a stalled reader, whose archive may occupy disk space.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const TOO_SLOW: &str = "client stopped reading the archive for 30 s";
 
@@ -44,8 +43,7 @@ impl Api {
                     Ok(Ok(())) if !is_last => {}
                     Ok(_) => return,
                     Err(_) => {
-                        // Drop the archive first to resume the containers. The error signals that
-                        // the archive is incomplete.
+                        // The error signals that the archive is incomplete.
                         drop(archive);
                         let _ = sender
                             .send(Err(archive_interrupted(TOO_SLOW.to_owned())))

@@ -153,44 +153,53 @@ fn pauses_end_and_health_checks_go_on() {
     let (home, _) = hosts(&bed, |row| row["standby_node"].is_string());
     let is_paused = || inspect(home, "{{.State.Paused}}") == "true";
 
-    // An export keeps the container paused for as long as its client does not read.
+    let run = |script: &str| home.jaco_text(&["exec", "shop/db", "--", "sh", "-c", script]);
+    let grow = "head -c 50000000 /dev/urandom >/data/large";
+    poll_ok(SOON, "a large file", || run(grow)).unwrap();
+
+    // The container runs while the client of an export does not read.
     let mut export = Command::new(env!("CARGO_BIN_EXE_jaco"));
     export.args(["backup", "export", "shop/data", "-"]);
     export.envs(home.environment()).stdout(Stdio::piped());
+    let mut export = export.spawn().unwrap();
+    let archive = export.stdout.as_mut().unwrap();
+    archive.read_exact(&mut [0; 100_000]).unwrap();
+    poll_until(SOON, "the container runs", || !is_paused()).unwrap();
+    assert!(export.wait_with_output().unwrap().status.success());
 
-    let grow = [
-        "exec",
-        "shop/db",
-        "--",
-        "sh",
-        "-c",
-        "head -c 50000000 /dev/urandom >/data/large",
-    ];
-    poll_ok(SOON, "a large file", || home.jaco_text(&grow)).unwrap();
-    let mut start_export = || {
-        let mut child = export.spawn().unwrap();
-        child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
-        child
+    // A pause lasts for as long as its worker is suspended. The busy file gives the time for that.
+    run("while sleep 0.1; do touch /data/large; done >/dev/null 2>&1 &").unwrap();
+    let hold_pause = || {
+        let held = poll_ok(SOON * 2, "a pause is held", || {
+            let worker = home.docker_text(&["ps", "--quiet", "--filter", "name=worker"])?;
+            let worker = worker.trim().to_owned();
+            home.docker_text(&["pause", &worker])?;
+            if is_paused() {
+                thread::sleep(Duration::from_secs(1));
+            }
+            if !is_paused() {
+                home.docker_text(&["unpause", &worker])?;
+                anyhow::bail!("the container runs");
+            }
+            Ok(worker)
+        });
+        held.unwrap()
     };
 
     // A command waits for the end of the pause. A refusal would arrive during the sleep.
-    let mut first = start_export();
+    let worker = hold_pause();
     thread::scope(|scope| {
-        let command = scope.spawn(|| home.jaco_text(&["exec", "shop/db", "--", "true"]));
+        let command = scope.spawn(|| run("true"));
         thread::sleep(Duration::from_secs(2));
 
-        first.kill().unwrap();
+        home.docker_text(&["unpause", &worker]).unwrap();
         command.join().unwrap().unwrap();
     });
-    first.wait().unwrap();
 
-    let mut export = start_export();
+    hold_pause();
     home.kill_daemon().unwrap();
     assert!(is_paused());
     poll_until(SOON, "the guard resumes the container", || !is_paused()).unwrap();
-
-    export.kill().unwrap();
-    export.wait().unwrap();
 }
 
 #[test]
