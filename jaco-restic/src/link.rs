@@ -72,6 +72,7 @@ fn deliver(
         FromDaemon::Job(request) => return jobs.send(request).ok(),
         FromDaemon::Answer => Ok(data),
         FromDaemon::Missing => Err(CallError::Missing),
+        FromDaemon::NoRoom(reason) => Err(CallError::NoRoom(reason)),
         FromDaemon::Failed(reason) => Err(CallError::Failed(reason)),
     };
     waiting.try_recv().ok()?.send(answer).ok()

@@ -1,5 +1,6 @@
 //! The member-to-member API for volumes.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::transport::Reply;
 use crate::transport::proto::internal as proto;
@@ -107,7 +108,13 @@ impl Volumes for VolumesService {
     async fn repository(&self, call: Request<proto::RepositoryCall>) -> Reply<proto::ContentPiece> {
         let proto::RepositoryCall { call, data } = call.into_inner();
         let answer = self.1.call(&read(&call)?, data).await;
-        let data = answer.map_err(|error| Status::unavailable(error.to_string()))?;
+        let data = answer.map_err(|error| {
+            if error.is_full() {
+                Status::resource_exhausted(error.to_string())
+            } else {
+                Status::unavailable(error.to_string())
+            }
+        })?;
         Ok(Response::new(proto::ContentPiece { data }))
     }
 }
@@ -178,7 +185,12 @@ impl RepositoryFiles for RemoteVolumes {
         let answer = client.repository(proto::RepositoryCall { call, data });
         let answer = tokio::time::timeout(FILE_TIMEOUT, answer).await;
         let answer = answer.map_err(|_| BackupStoreError::Connection("no response".to_owned()))?;
-        let answer = answer.map_err(|status| BackupStoreError::Connection(root_cause(&status)))?;
+        let answer = answer.map_err(|status| match status.code() {
+            Code::ResourceExhausted => {
+                io::Error::new(io::ErrorKind::StorageFull, status.message()).into()
+            }
+            _ => BackupStoreError::Connection(root_cause(&status)),
+        })?;
         Ok(answer.into_inner().data)
     }
 }

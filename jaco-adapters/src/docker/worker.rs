@@ -95,6 +95,7 @@ async fn answer(
     match files.call(&call, data).await {
         Ok(data) => (FromDaemon::Answer, data),
         Err(BackupStoreError::NotFound) => (FromDaemon::Missing, Vec::new()),
+        Err(error) if error.is_full() => (FromDaemon::NoRoom(error.to_string()), Vec::new()),
         Err(error) => (FromDaemon::Failed(error.to_string()), Vec::new()),
     }
 }

@@ -56,6 +56,11 @@ pub enum BackupStoreError {
 }
 
 impl BackupStoreError {
+    /// Returns true if the disk of a directory or of a node has no room for a file.
+    pub fn is_full(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::StorageFull)
+    }
+
     /// Returns true for a failure that is likely to pass within minutes, such as throttling.
     pub fn is_transient(&self) -> bool {
         match self {

@@ -157,7 +157,7 @@ pub struct JobOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JobFailureKind {
-    /// The snapshot cannot be unpacked next to the volume's data, which is unchanged.
+    /// A disk has no room to store or unpack the snapshot. The volume's data is unchanged.
     NoRoom,
     /// Data of the snapshot is missing from the repository, or damaged.
     Damaged,
@@ -230,6 +230,8 @@ pub mod wire {
         Answer,
         /// The file does not exist.
         Missing,
+        /// The repository's disk has no room for the file.
+        NoRoom(String),
         /// The call failed for a reason that may pass.
         Failed(String),
     }

@@ -31,7 +31,9 @@ impl From<CopyError> for Error {
     fn from(error: CopyError) -> Self {
         match error {
             CopyError::Refused(error) => error,
-            CopyError::Engine(_) | CopyError::NoRoom(_) => Self::new(ErrorCode::DockerError, error.to_string()),
+            CopyError::Engine(_) | CopyError::NoRoom(_) => {
+                Self::new(ErrorCode::DockerError, error.to_string())
+            }
             _ => Self::new(
                 ErrorCode::VolumeCopyFailed,
                 format!("cannot read the store: {error}"),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::RemoteHandle;
+use futures::future::{RemoteHandle, join_all};
 use jaco_core::id::ReplicaId;
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::volume_store::VolumeStore;
@@ -101,25 +101,10 @@ impl Pauses {
 
             // Publish first, so that the runtime driver does not report them as paused.
             pauses.shown.send_replace(all.iter().cloned().collect());
-            for replica in &replicas {
-                let recorded = pauses
-                    .files
-                    .create_directory(&pauses.markers)
-                    .and_then(|()| {
-                        pauses
-                            .files
-                            .write(&pauses.markers.join(replica.as_str()), &[])
-                    });
-                if let Err(error) = recorded {
-                    tracing::warn!(subsystem = "runtime", %replica, %error, "failed to record \
-                        pause");
-                }
-                if let Err(error) = pauses.store.pause(replica, true).await {
-                    tracing::warn!(subsystem = "runtime", %replica, %error, "failed to pause \
-                        container");
-                }
-            }
+
+            // A pause can wait for seconds, which must not prolong that of another volume.
             drop(all);
+            join_all(replicas.iter().map(|replica| pauses.pause(replica))).await;
 
             Paused {
                 pauses,
@@ -128,6 +113,18 @@ impl Pauses {
             }
         });
         task.await.expect("pausing containers does not panic")
+    }
+
+    async fn pause(&self, replica: &ReplicaId) {
+        let marker = self.markers.join(replica.as_str());
+        let created = self.files.create_directory(&self.markers);
+        if let Err(error) = created.and_then(|()| self.files.write(&marker, &[])) {
+            tracing::warn!(subsystem = "runtime", %replica, %error, "failed to record pause");
+        }
+
+        if let Err(error) = self.store.pause(replica, true).await {
+            tracing::warn!(subsystem = "runtime", %replica, %error, "failed to pause container");
+        }
     }
 
     /// Sets the deadline at which the guard resumes `replicas`. The returned task extends it.
@@ -159,6 +156,7 @@ impl Pauses {
 
     /// Resumes all containers at shutdown. They would otherwise stay paused until the next start.
     pub(super) async fn end_all(&self) {
+        let _turn = self.turns.read().await;
         let all = self.replicas.lock().await.clone();
         self.end(all).await;
     }

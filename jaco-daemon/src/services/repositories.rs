@@ -11,6 +11,7 @@ use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::volume_copies::{CopyFinding, CopyKind};
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::DeploymentName;
+use jaco_core::node::health::host::{standby_reserve, temporary_reserve};
 use jaco_core::ports::volume_copies::{FileCall, FileListing, RepositoryFiles};
 use jaco_core::ports::{BackupStoreError, DataDisk};
 use jaco_core::volumes::OwnedVolume;
@@ -27,8 +28,6 @@ pub(super) const EXPORTS: &str = "EXPORT";
 /// Minimum time since its last use before a repository is deleted, so that it does not disappear
 /// between the end of a copy and its record.
 const IDLE_TIME: Duration = Duration::from_secs(60);
-/// The space that copies leave free, in bytes, unless that is more than a tenth of the disk.
-const MAX_RESERVE: u64 = 512 << 20;
 
 pub(crate) struct NodeRepositories {
     pub(crate) member: LocalMember,
@@ -224,10 +223,27 @@ impl NodeRepositories {
         removed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
-    /// Fails unless the disk has room for a file, and a reserve for the raft log and the logs.
-    fn require_room(&self, bytes: u64) -> io::Result<()> {
-        let size = self.disk.usage().map_or(0, |disk| disk.size);
-        self.disk.require_room(bytes + MAX_RESERVE.min(size / 10))
+    /// Fails unless the disk has room for a file, in addition to its reserve.
+    fn require_room(&self, bytes: u64, is_temporary: bool) -> io::Result<()> {
+        let reserve = self.disk.usage().map_or(0, |disk| {
+            if is_temporary {
+                temporary_reserve(disk)
+            } else {
+                standby_reserve(disk)
+            }
+        });
+
+        self.disk.require_room(bytes + reserve).map_err(|error| {
+            let node = &self.member.name;
+            let reason = match error.kind() {
+                io::ErrorKind::StorageFull => format!(
+                    "{node} has no room for the copy, which must leave {} MB of its disk free",
+                    reserve / 1_000_000
+                ),
+                _ => format!("the disk of {node}: {error}"),
+            };
+            io::Error::new(error.kind(), reason)
+        })
     }
 }
 
@@ -258,8 +274,8 @@ impl RepositoryFiles for NodeRepositories {
         }
 
         if matches!(call, FileCall::Write(_)) {
-            let room = self.require_room(data.len() as u64);
-            room.map_err(|error| io::Error::other(format!("the disk of {node}: {error}")))?;
+            let is_move = state.volume_copies.transfer(&deployment, volume).is_some();
+            self.require_room(data.len() as u64, is_move || self.is_exporting(&deployment))?;
         }
 
         self.files.call(call, data).await

@@ -193,7 +193,9 @@ impl Read for DaemonInput<'_> {
             {
                 Ok(chunk) => Cursor::new(chunk),
                 Err(CallError::Missing) => return Err(io::Error::other("the upload ended early")),
-                Err(CallError::Failed(reason)) => return Err(io::Error::other(reason)),
+                Err(CallError::Failed(reason) | CallError::NoRoom(reason)) => {
+                    return Err(io::Error::other(reason));
+                }
             };
         }
         self.chunk.read(buffer)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jaco_core::ports::volume_copies::{FileCall, FileListing};
-use jaco_core::ports::volume_worker::JobFailure;
+use jaco_core::ports::volume_worker::{JobFailure, JobFailureKind};
 
 use crate::failure::{JobResult, damaged};
 use crate::format::id::Id;
@@ -15,6 +15,8 @@ const CONFIG: &str = "config";
 pub enum CallError {
     /// The file does not exist.
     Missing,
+    /// The disk has no room for the file.
+    NoRoom(String),
     /// The store failed, which proves nothing about the file.
     Failed(String),
 }
@@ -131,6 +133,7 @@ impl RepositoryFolder {
         self.calls.call(call, data).map_err(|error| match error {
             CallError::Missing if is_read => damaged(format_args!("{path} is missing")),
             CallError::Missing => JobFailure::other(format!("{path}: file not found")),
+            CallError::NoRoom(reason) => JobFailure::new(JobFailureKind::NoRoom, reason),
             CallError::Failed(reason) => JobFailure::other(format!("{path}: {reason}")),
         })
     }

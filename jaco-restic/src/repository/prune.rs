@@ -71,6 +71,10 @@ pub(crate) fn prune(repository: &Repository, ids: &[String]) -> JobResult<()> {
 
     let now = Timestamp::now();
     let mut plan = plan(&index, &used, now);
+    if !repository.is_shared {
+        // This comes before any write, for which the disk may have no room.
+        index.delete(repository, &std::mem::take(&mut plan.unused))?;
+    }
     copy_blobs(
         repository,
         &mut index,

@@ -6,7 +6,9 @@ use std::os::unix::fs::FileExt;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use jaco_core::ports::volume_worker::WorkerJob;
+use jaco_core::ports::volume_copies::FileCall;
+use jaco_core::ports::volume_worker::{JobFailureKind, WorkerJob};
+use jaco_restic::CallError;
 
 use crate::support::MIB;
 use crate::support::changes::rewrite_unnoticeably;
@@ -14,7 +16,7 @@ use crate::support::disk::Disk;
 use crate::support::listing::assert_same;
 use crate::support::random::noise;
 use crate::support::store::{MemoryStore, Traffic};
-use crate::support::volume::{Volume, restored};
+use crate::support::volume::{Volume, capture, restored};
 
 const TABLE_BYTES: usize = 12 * MIB;
 
@@ -166,4 +168,28 @@ fn writes_through_a_memory_map_are_noticed() {
 
     drop(write);
     writer.wait().unwrap();
+}
+
+#[test]
+fn copy_that_finds_no_room_is_freed_without_a_write() {
+    let (disk, store) = (Disk::in_memory(""), MemoryStore::on_node());
+    let mut volume = Volume::new(&disk, &store);
+    volume.write("small", "kept");
+    let (id, files, size) = (volume.back_up(), volume.list(), store.size());
+
+    let mut writes = 0;
+    store.before_calls(move |call| {
+        writes += usize::from(matches!(call, FileCall::Write(_)));
+        match call {
+            FileCall::Write(_) if writes > 1 => Err(CallError::NoRoom("full".to_owned())),
+            _ => Ok(()),
+        }
+    });
+    volume.write("table", noise(0, TABLE_BYTES));
+    assert_eq!(volume.failure(capture(true)), JobFailureKind::NoRoom);
+    assert!(store.size() > size);
+
+    volume.forget(&[]);
+    assert_eq!(store.size(), size);
+    assert_same(&restored(&disk, &store, &id), &files);
 }

@@ -157,6 +157,16 @@ pub fn missing_for_sources(
     Some(("source_programs".to_owned(), text))
 }
 
+/// Returns the bytes that a standby copy leaves free, so that its disk does not count as full.
+pub fn standby_reserve(disk: Disk) -> u64 {
+    disk.size * LOW / 100
+}
+
+/// Returns the bytes that a temporary copy leaves free for the raft log and the logs of containers.
+pub fn temporary_reserve(disk: Disk) -> u64 {
+    standby_reserve(disk).min(512 << 20)
+}
+
 /// Returns true if a problem name in a node's report refers to disk space.
 pub fn is_disk(limit: &str) -> bool {
     [DATA_DISK, ENGINE_DISK].contains(&limit)
