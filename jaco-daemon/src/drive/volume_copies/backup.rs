@@ -225,7 +225,19 @@ impl Copier {
             let files = StoreFiles(&store);
 
             let slot = self.slots.backups.acquire(&task.deployment).await;
-            self.restore_for_test(task, &mounts, &id, snapshot).await?;
+            let restore = WorkerJob::Step(WorkerStep::Restore {
+                id: snapshot.id.clone(),
+                trusts_times: false,
+            });
+            match self.run_test(task, &mounts, &id, snapshot, restore).await {
+                // Without room for the files, all of the snapshot can still be read and checked.
+                Err(CopyError::NoRoom(_)) if check.is_none() => {
+                    let verify = WorkerJob::Verify(snapshot.id.clone());
+                    self.run_test(task, &WorkerMounts::default(), &id, snapshot, verify)
+                        .await?;
+                }
+                restored => restored?,
+            }
 
             let _own_share = slot.into_own_share();
             if let Some(check) = check {
@@ -280,24 +292,21 @@ impl Copier {
         Ok(self.helpers.discard(volume).await?)
     }
 
-    /// Unpacks and verifies a snapshot. If it is damaged, repairs the repository, so that later
+    /// Runs a job that reads a snapshot. If that is damaged, repairs the repository, so that later
     /// backups do not refer to the same damaged data.
-    async fn restore_for_test(
+    async fn run_test(
         &self,
         task: &CopyTask,
         mounts: &WorkerMounts,
         id: &OwnedVolume,
         snapshot: &VolumeSnapshot,
+        job: WorkerJob,
     ) -> CopyResult {
         let store = self.in_store(task)?;
         let files = StoreFiles(&store);
         let mut session = self.session(task, mounts, store.clone()).await?;
 
-        let restore = WorkerStep::Restore {
-            id: snapshot.id.clone(),
-            trusts_times: false,
-        };
-        let damage = match session.run(&id.1, restore).await {
+        let damage = match session.perform(&id.1, job).await {
             Ok(_) => {
                 session.worker.close().await;
                 return Ok(());
