@@ -15,7 +15,7 @@ use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::volume_copies::{
     CopyEvent, CopyKind, CopyRecord, Transfer, TransferStage, VolumeSnapshot,
 };
-use crate::cluster::volumes::InstanceState;
+use crate::cluster::volumes::{InstanceState, VolumeId};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
 use crate::manifest::volume_policy::{BackupPolicy, DEFAULT_PAUSE};
@@ -30,6 +30,8 @@ const FIRST_BACKUP_AFTER: Duration = Duration::from_secs(600);
 /// Maximum interval of a standby copy that was taken without a lease. Only a new copy turns
 /// automatic promotion on again.
 const UNFENCED_INTERVAL: Duration = Duration::from_secs(60);
+/// The longest pause for a standby copy that `jaco.yaml` does not set.
+const IMPLIED_PAUSE: Duration = Duration::from_secs(1);
 
 /// Work on some volumes of one deployment.
 #[derive(Clone, Debug)]
@@ -338,6 +340,33 @@ fn pause<'a>(spec: &DeploymentSpec, keys: impl Iterator<Item = &'a str>) -> Opti
     }
 }
 
+/// Returns the longest pause for a standby copy. One that the files do not ask for must not be
+/// noticed, and fails instead.
+fn standby_pause(group: &VolumeGroup<'_>) -> Option<Duration> {
+    let limit = pause(group.spec, group.volumes.keys().copied())?;
+    let is_implied = group.policies().all(|policy| policy.is_standby_implied);
+
+    Some(if is_implied && limit == DEFAULT_PAUSE {
+        IMPLIED_PAUSE
+    } else {
+        limit
+    })
+}
+
+/// Returns the longest pause for the export of a volume. Only `--live` does without one.
+pub fn export_pause(state: &ClusterState, id: &VolumeId) -> Duration {
+    let own = state
+        .deployments
+        .get(&id.deployment)
+        .and_then(|deployment| {
+            let spec = deployment.spec();
+            let mut volumes = spec.volumes.iter();
+            let (key, _) = volumes.find(|(_, volume)| volume.engine_name == id.volume)?;
+            spec.policy(key)?.pause
+        });
+    own.unwrap_or(DEFAULT_PAUSE)
+}
+
 fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Option<CopyTask> {
     let interval = group.standby_interval(state)?;
     let mut records = group.records(state).flatten();
@@ -369,7 +398,7 @@ fn standby(state: &ClusterState, group: &VolumeGroup<'_>, now: Timestamp) -> Opt
         )),
         Ok(to) => CopyWork::Replicate {
             to: to.clone(),
-            pause: pause(group.spec, group.volumes.keys().copied()),
+            pause: standby_pause(group),
             promote_after: group.promote_after(),
         },
         Err(reason) => CopyWork::Report(failed(group.names(), CopyKind::Standby, reason)),

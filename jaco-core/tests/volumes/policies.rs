@@ -160,3 +160,22 @@ fn standby_interval_may_be_a_year() {
     let interval = cluster.state.deployments["shop"].spec().policies["db"].standby;
     assert_eq!(interval.unwrap().as_secs(), 366 * 86_400);
 }
+
+#[test]
+fn implied_standby_copy_pauses_for_at_most_a_second() {
+    let limits = [
+        ("", 1),
+        ("standby: 5m", 60),
+        ("volumes: {db: {pause: 10s}}", 10),
+    ];
+    for (settings, seconds) in limits {
+        let cluster = crate::support::shop::running(settings, crate::support::copies::COMPOSE);
+        let node = crate::support::shop::only(&cluster, "db").node;
+
+        let work = due(&cluster.state, &node, cluster.now).remove(0).work;
+        let CopyWork::Replicate { pause, .. } = work else {
+            panic!("{work:?}");
+        };
+        assert_eq!(pause, Some(Duration::from_secs(seconds)), "{settings}");
+    }
+}

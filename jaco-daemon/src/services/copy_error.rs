@@ -21,8 +21,8 @@ pub(crate) enum CopyError {
     #[error("{0}")]
     Damaged(String),
     #[error(
-        "the containers would have been paused for more than {}; raise `pause` in jaco.yaml, or \
-         back up a dump with `pause: off`",
+        "the containers would have been paused for more than {}; set a longer `pause` for the \
+         volume in jaco.yaml, such as 2m, or back up a dump with `pause: off`",
         format_duration(*.0)
     )]
     LongPause(Duration),

@@ -12,11 +12,11 @@ use jaco_core::cluster::queries::volume_users::volume_users;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::manifest::volume_policy::DEFAULT_PAUSE;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::{VolumeHelpers, WorkerMounts, WorkerStep};
 use jaco_core::ports::volume_store::VolumeStore;
 use jaco_core::ports::volume_worker::WorkerJob;
+use jaco_core::volumes::tasks::export_pause;
 use tokio::sync::mpsc;
 
 use super::copy_error::CopyError;
@@ -90,7 +90,7 @@ impl SnapshotExport {
             volumes: vec![NAME],
         };
         let at = capture
-            .run(DEFAULT_PAUSE, |state| {
+            .run(export_pause(&self.member.state(), &self.id), |state| {
                 volume_users(state, &self.id).into_iter().cloned().collect()
             })
             .await?;

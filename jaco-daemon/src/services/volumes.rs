@@ -162,11 +162,6 @@ impl VolumeService {
             .is_ok();
     }
 
-    /// Pauses containers until the result is dropped.
-    pub(crate) async fn pause(&self, replicas: Vec<ReplicaId>) -> impl Send + use<> {
-        self.pauses.begin(replicas).await
-    }
-
     /// Waits until a replica is not paused, and defers new pauses until the result is dropped.
     pub(super) async fn defer_pauses(&self, replica: &ReplicaId) -> impl Send + use<> {
         self.pauses.defer(replica).await

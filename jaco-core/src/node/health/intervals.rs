@@ -106,3 +106,9 @@ mod tests {
         }
     }
 }
+
+/// Returns the wait after a standby copy that ran for `took`, and then lacked room or needed too
+/// long a pause. Such attempts thereby take a twentieth of the time, or run once an hour.
+pub fn standby_rest(took: Duration) -> Duration {
+    (took * 20).min(Duration::from_secs(3_600))
+}

@@ -6,12 +6,13 @@ use std::time::Duration;
 use jaco_core::cluster::volume_copies::VolumeSnapshot;
 use jaco_core::ports::volume_copies::{VolumeWorker, WorkerStep};
 use jaco_core::ports::volume_worker::{JobOutcome, WorkerJob};
-use jaco_core::time::{Timestamp, format_duration};
+use jaco_core::time::Timestamp;
 use jaco_core::volumes::snapshots::{Retention, origin};
 use jaco_core::volumes::tasks::{CopyTask, CopyWork};
 
 use super::copier::Copier;
 use crate::services::copy_error::CopyError;
+use crate::services::paused_capture::PausedCapture;
 use crate::services::snapshot_store::DeploymentRepositories;
 
 /// Snapshots by volume.
@@ -85,13 +86,26 @@ impl CopySession<'_> {
 
         let last_job = match writers {
             Writers::Running { pause: Some(limit) } => {
-                self.pass(self.draft(true)).await?;
-                let at = self.freeze_if_changed(limit).await?;
+                let member = &self.copier.member;
+                let capture = PausedCapture {
+                    member,
+                    pauses: &self.copier.volumes.pauses,
+                    worker: &mut *self.worker,
+                    repositories: self.repositories.clone(),
+                    volumes: self.task.names().collect(),
+                };
+                let at = capture
+                    .run(limit, |state| self.task.writers(state, &member.name))
+                    .await?;
                 self.seal(at)
             }
             // A snapshot of the stopped containers follows, so this one need not be consistent.
             Writers::Running { pause: None } if is_transfer => {
-                self.pass(self.draft(false)).await?;
+                let draft = WorkerJob::Draft {
+                    origin: origin(&self.copier.member.state()),
+                    precedes_pause: false,
+                };
+                self.pass(draft).await?;
                 self.seal(now)
             }
             Writers::Running { pause: None } => self.single_pass(now, false),
@@ -143,73 +157,12 @@ impl CopySession<'_> {
         removed.await.map(drop).map_err(failed)
     }
 
-    /// Pauses the containers and saves the changes since the drafts, if there are any. Returns a
-    /// time before which the snapshots miss no write.
-    async fn freeze_if_changed(&mut self, limit: Duration) -> Result<Timestamp, CopyError> {
-        let member = &self.copier.member;
-
-        // All drafts end before the first check begins. If no volume has changed, the drafts show
-        // all volumes at that instant.
-        let checked_at = member.clock.now();
-        if !self.pass(WorkerJob::Recheck).await? {
-            return Ok(checked_at);
-        }
-
-        // The service is waiting, so the worker is not slowed down.
-        let rate_limit = self.repositories.rate_limit.take();
-        self.worker.set_urgent(true).await;
-
-        let paused_at = member.clock.now();
-        let writers = self.task.writers(&member.state(), &member.name);
-        let paused = self.copier.volumes.pause(writers).await;
-        let frozen = tokio::time::timeout(limit, self.freeze()).await;
-        drop(paused);
-
-        self.worker.set_urgent(false).await;
-        self.repositories.rate_limit = rate_limit;
-
-        let frozen = frozen.map_err(|_| {
-            CopyError::Failed(format!(
-                "the containers would have been paused for more than {}; raise `pause` in \
-                 jaco.yaml, or back up a dump with `pause: off`",
-                format_duration(limit)
-            ))
-        })?;
-        frozen.map(|()| paused_at)
-    }
-
-    /// Saves the changes of all volumes, and fails unless they are from one instant. The pause does
-    /// not prove that: it can fail, and the guard ends it if the daemon stalls.
-    async fn freeze(&mut self) -> Result<(), CopyError> {
-        self.pass(WorkerJob::Freeze).await?;
-
-        for volume in self
-            .task
-            .names()
-            .take(self.task.volumes.len().saturating_sub(1))
-        {
-            if self.perform(volume, WorkerJob::Recheck).await?.is_changed {
-                let message = format!("{volume} changed while its containers were paused");
-                return Err(CopyError::Failed(message));
-            }
+    /// Runs a job for each volume.
+    async fn pass(&mut self, job: WorkerJob) -> Result<(), CopyError> {
+        for volume in self.task.names() {
+            self.perform(volume, job.clone()).await?;
         }
         Ok(())
-    }
-
-    /// Runs a job for each volume. Returns true if it found any of them changed.
-    async fn pass(&mut self, job: WorkerJob) -> Result<bool, CopyError> {
-        let mut is_changed = false;
-        for volume in self.task.names() {
-            is_changed |= self.perform(volume, job.clone()).await?.is_changed;
-        }
-        Ok(is_changed)
-    }
-
-    fn draft(&self, precedes_pause: bool) -> WorkerJob {
-        WorkerJob::Draft {
-            origin: origin(&self.copier.member.state()),
-            precedes_pause,
-        }
     }
 
     fn seal(&self, at: Timestamp) -> WorkerJob {
