@@ -1,7 +1,6 @@
 //! The commands that show, begin and wait for copies and transfers of volumes.
 
-use std::collections::BTreeSet;
-use std::convert::Infallible;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jaco_client::messages;
@@ -12,6 +11,7 @@ use jaco_core::notice::Notice;
 use jaco_core::status::verdict::ConditionKind;
 use jaco_core::time::{Timestamp, format_duration};
 use jaco_core::volumes::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
+use tokio::time::Instant;
 
 use super::confirm::{confirm, is_asking, require_consent};
 use super::target::{list_filter, time, time_field, volumes};
@@ -24,8 +24,8 @@ use crate::{Context, Failure, archive};
 
 /// Interval between polls of work in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Time after which a backup that has not finished leads to a check of the store.
-const FIRST_STORE_CHECK: Duration = Duration::from_secs(10);
+/// Maximum time to wait for a transfer that keeps failing. One with a deadline ends before that.
+const FAILING_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Converts an `--at` value to the text of a request.
 pub(super) fn time_argument(text: Option<&str>) -> Result<String, Failure> {
@@ -209,7 +209,16 @@ pub(super) async fn snapshot(context: &Context, args: CreateBackupArgs) -> Resul
     };
     let status = with_retries(|| client.snapshot(request.clone())).await?;
 
+    let mut shown = BTreeSet::new();
     let is_done = |row: &CopyRow| {
+        if let Some(error) = &row.store_error
+            && shown.insert(error.clone())
+        {
+            context
+                .printer
+                .note(&format!("Waiting for the store: {error}"));
+        }
+
         let failure = row
             .errors
             .iter()
@@ -224,10 +233,7 @@ pub(super) async fn snapshot(context: &Context, args: CreateBackupArgs) -> Resul
     let keys = busy(&status, |row| {
         row.is_requested && is_named(row, &request.volume)
     });
-    let status = tokio::select! {
-        status = wait(context, status, &keys, is_done) => status?,
-        never = report_outages(context, &request.deployment) => match never {},
-    };
+    let status = wait(context, status, &keys, is_done).await?;
 
     report(context, &status, |row| match &row.backup {
         Some(backup) if !row.is_requested => format!(
@@ -249,33 +255,6 @@ pub(super) async fn snapshot(context: &Context, args: CreateBackupArgs) -> Resul
     Ok(())
 }
 
-/// Prints the cause while the store cannot be read. A node retries for minutes before it reports a
-/// failed backup.
-async fn report_outages(context: &Context, deployment: &str) -> Infallible {
-    let request = messages::SnapshotRequest {
-        deployment: deployment.to_owned(),
-        ..Default::default()
-    };
-    let list = async || {
-        let client = client(&context.global)?;
-        with_retries(|| client.snapshots(request.clone())).await
-    };
-
-    // A listing is costly, and a large backup takes hours.
-    let mut delay = FIRST_STORE_CHECK;
-    loop {
-        tokio::time::sleep(delay).await;
-        delay *= 2;
-
-        if let Err(Failure::Error(error)) = list().await
-            && error.code == ErrorCode::VolumeCopyFailed
-        {
-            let progress = format!("Waiting for the store: {}", error.message);
-            context.printer.note(&progress);
-        }
-    }
-}
-
 fn report(
     context: &Context,
     status: &CopyStatus,
@@ -295,21 +274,21 @@ pub(super) async fn transferred(
     let early_notices = status.notices.len();
 
     let mut shown = BTreeSet::new();
+    let mut failing_since = BTreeMap::new();
     let is_done = |row: &CopyRow| match (&row.transfer, &row.abandoned) {
-        (Some(transfer), _) if transfer.error.is_some() => {
-            let advice = if row.node.as_ref() == Some(&transfer.to)
-                && transfer.kind == TransferKind::Restore
-            {
-                "JACO keeps trying, unless you restore another snapshot"
-            } else {
-                "JACO keeps trying; `jaco volume cancel` gives up"
-            };
-            Err(failed(row, &format!("{}; {advice}", progress(transfer))))
-        }
         (Some(transfer), _) => {
             let note = format!("{}: {}", row.name(), progress(transfer));
             if shown.insert(note.clone()) {
                 context.printer.note(&note);
+            }
+
+            // The cluster retries, so the transfer has not failed, and may yet replace the data.
+            let since = failing_since.entry(row.name()).or_insert_with(Instant::now);
+            if transfer.error.is_none() {
+                *since = Instant::now();
+            } else if since.elapsed() > FAILING_TIMEOUT {
+                let message = format!("{note}; JACO keeps trying, see `jaco doctor`");
+                return Err(Failure::NotConverged(message));
             }
             Ok(no_wait)
         }

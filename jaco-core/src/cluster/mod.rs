@@ -30,6 +30,7 @@ pub mod command;
 pub(crate) mod commit_log;
 pub(crate) mod consensus;
 pub mod console_logins;
+pub mod copy_delays;
 pub mod crash;
 pub(crate) mod deleted;
 pub mod deployment;

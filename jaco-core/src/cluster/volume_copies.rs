@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::destination::Destination;
 use super::backup::schedule::BackupFailure;
+use super::copy_delays::{CopyDelay, CopyPurpose};
 use super::restore_options::RestoreOptions;
 use super::rows::rows;
 use crate::error::{Error, ErrorCode};
@@ -64,6 +65,8 @@ pub struct CopyRecord {
     pub standby: Option<StandbyCopy>,
     /// The latest failure of each kind of copy, until it succeeds.
     pub failures: BTreeMap<CopyKind, BackupFailure>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub delays: BTreeMap<CopyPurpose, CopyDelay>,
     /// The latest completed transfer.
     pub arrival: Option<Arrival>,
     /// The id of the latest abandoned transfer, with the reason.
@@ -142,6 +145,10 @@ pub struct Transfer {
     pub data_at: Option<Timestamp>,
     /// The latest failure of the current stage.
     pub failure: Option<BackupFailure>,
+    /// The time at which the transfer is abandoned, so that its stopped services resume. Progress
+    /// postpones it. `None` while they run, and once their data is being replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<Timestamp>,
 }
 
 /// The source of a transfer's data.
@@ -230,6 +237,14 @@ pub enum CopyEvent {
         stage: TransferStage,
         outcome: Result<SnapshotIds, String>,
     },
+    /// A copy is still running. Without an error, this postpones the deadline of a transfer.
+    Working {
+        volumes: BTreeSet<String>,
+        purpose: CopyPurpose,
+        delay: CopyDelay,
+    },
+    /// The deadline of a transfer has passed.
+    Overdue { transfer: u64 },
     /// The node has found out a fact about a volume.
     Found {
         volume: String,
@@ -256,6 +271,31 @@ impl VolumeCopies {
     pub fn transfer(&self, deployment: &DeploymentName, volume: &str) -> Option<(u64, &Transfer)> {
         let mut transfers = self.transfers.iter().map(|(id, it)| (*id, it));
         transfers.find(|(_, it)| it.deployment == *deployment && it.names().any(|it| it == volume))
+    }
+
+    /// Returns the error that a running copy of a volume is retrying.
+    pub(crate) fn retried_error(
+        &self,
+        deployment: &DeploymentName,
+        volume: &str,
+        purpose: CopyPurpose,
+    ) -> Option<&String> {
+        let delay = self.record(deployment, volume)?.delays.get(&purpose)?;
+        delay.error.as_ref()
+    }
+
+    /// Returns the last error of a transfer's current stage.
+    pub(crate) fn last_error<'a>(&'a self, transfer: &'a Transfer) -> Option<&'a String> {
+        let volume = transfer.names().next()?;
+
+        self.retried_error(&transfer.deployment, volume, CopyPurpose::Transfer)
+            .or(transfer.failure.as_ref().map(|failure| &failure.reason))
+    }
+
+    /// Returns the transfers whose deadline has passed.
+    pub fn overdue(&self, now: Timestamp) -> impl Iterator<Item = (u64, &Transfer)> {
+        let transfers = self.transfers.iter().map(|(id, transfer)| (*id, transfer));
+        transfers.filter(move |(_, transfer)| transfer.deadline.is_some_and(|at| at <= now))
     }
 
     /// Returns true if a transfer forbids starting containers on a volume.

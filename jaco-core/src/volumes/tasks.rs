@@ -8,6 +8,7 @@ use super::standby::is_repairable;
 use crate::access::host_rights::check_shared_network;
 use crate::cluster::ClusterState;
 use crate::cluster::backup::schedule::BackupFailure;
+use crate::cluster::copy_delays::CopyPurpose;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState, RevisionCause};
 use crate::cluster::engine::VolumeCheck;
 use crate::cluster::queries::lost_volumes::is_missing;
@@ -175,6 +176,16 @@ impl CopyTask {
             .filter(|replica| replica.node == *node);
         let writers = here.filter(|replica| !replica.is_stopped() && writes(replica));
         writers.map(|replica| replica.id.clone()).collect()
+    }
+
+    /// Returns the purpose under which the delays of the task are recorded, if they are.
+    pub fn purpose(&self) -> Option<CopyPurpose> {
+        match self.work {
+            CopyWork::Backup(_) => Some(CopyPurpose::Backup),
+            CopyWork::Replicate { .. } => Some(CopyPurpose::Standby),
+            CopyWork::Stage { .. } => Some(CopyPurpose::Transfer),
+            CopyWork::Test { .. } | CopyWork::RemoveMoved | CopyWork::Report(_) => None,
+        }
     }
 
     /// Returns the event that records a failure of the task, unless it is simply tried again.

@@ -128,6 +128,7 @@ fn transfer(group: &VolumeGroup<'_>, kind: TransferKind, to: NodeName) -> Transf
         snapshots: BTreeMap::new(),
         data_at: None,
         failure: None,
+        deadline: None,
         options: RestoreOptions::default(),
         sources: BTreeMap::new(),
     }

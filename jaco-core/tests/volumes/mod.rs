@@ -2,6 +2,7 @@
 
 mod bind_files;
 mod binds;
+mod deadlines;
 mod defaults;
 mod generations;
 mod homes;

@@ -28,8 +28,8 @@ use crate::support::updates::{
 };
 use crate::support::{shop, texts};
 
-const SETTINGS: &str = "backup: {schedule: '0 0 1 1 *', on_update: true}";
-const COMPOSE: &str = "
+pub(super) const SETTINGS: &str = "backup: {schedule: '0 0 1 1 *', on_update: true}";
+pub(super) const COMPOSE: &str = "
 services:
   web: {image: 'app:TAG', pre_start: [{command: migrate}]}
   db: {image: 'db:1', volumes: ['db:/db']}
@@ -49,7 +49,7 @@ fn back_up(cluster: &mut Cluster, id: &str, index: u64) {
     send(cluster, CopyEvent::BackedUp { snapshots, index });
 }
 
-fn end_stage(cluster: &mut Cluster, error: Option<&str>) {
+pub(super) fn end_stage(cluster: &mut Cluster, error: Option<&str>) {
     let (id, transfer) = transfer(cluster).unwrap();
     let outcome = error.map_or(Ok(transfer.snapshots), |error| Err(error.to_owned()));
 
@@ -67,7 +67,7 @@ fn undo(to: u64) -> UpdateAction {
     UpdateAction::RollBackData(to, RestoreOptions::default())
 }
 
-fn migrated() -> Cluster {
+pub(super) fn migrated() -> Cluster {
     let mut cluster = deployed(SETTINGS, COMPOSE);
     update(&mut cluster, SETTINGS, COMPOSE, 2);
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jaco_core::cluster::copy_delays::CopyPurpose;
 use jaco_core::cluster::queries::volume_users::volume_users;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::manifest::host_access::Granted;
@@ -20,6 +21,7 @@ use jaco_core::volumes::tasks::export_pause;
 use tokio::sync::mpsc;
 
 use super::copy_error::CopyError;
+use super::copy_watch::CopyWatch;
 use super::paused_capture::PausedCapture;
 use super::pauses::Pauses;
 use super::repositories::{EXPORTS, NodeRepositories};
@@ -64,7 +66,16 @@ impl SnapshotExport {
     }
 
     async fn send(&self, scratch: &VolumeSpec, to: &mpsc::Sender<NextChunk>) -> Result<(), String> {
-        let copied = self.repositories.with_export(self.copy_to(scratch)).await;
+        let watch = CopyWatch {
+            member: &self.member,
+            deployment: &self.id.deployment,
+            volumes: [self.id.volume.clone()].into(),
+            purpose: CopyPurpose::Export,
+        };
+        let copied = self
+            .repositories
+            .with_export(watch.run(self.copy_to(scratch)))
+            .await;
         copied.map_err(|error| {
             format!("cannot take a snapshot: {error}; pass --live to export without one")
         })?;

@@ -16,6 +16,7 @@ pub(crate) mod blobs;
 pub(crate) mod bridges;
 pub(crate) mod checks;
 pub(crate) mod copy_error;
+pub(crate) mod copy_watch;
 pub(crate) mod durable_file;
 pub(crate) mod exec;
 mod exports;

@@ -11,6 +11,7 @@ use jaco_core::time::Timestamp;
 use jaco_core::volumes::snapshots::origin;
 
 use super::copy_error::CopyError;
+use super::copy_watch::CopyWait;
 use super::pauses::Pauses;
 use super::snapshot_store::DeploymentRepositories;
 use crate::member::LocalMember;
@@ -54,6 +55,7 @@ impl PausedCapture<'_> {
 
         let paused_at = self.member.clock.now();
         let paused = self.pauses.begin(writers(&self.member.state())).await;
+        let _wait = CopyWait::for_pause(self.member.clock.now() + limit);
         let frozen = tokio::time::timeout(limit.saturating_sub(RESUME_TIME), self.freeze()).await;
         drop(paused);
 

@@ -23,6 +23,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::copy_error::CopyError;
+use super::copy_watch::CopyWait;
 use super::state_store::{STATES_FOLDER, StateStore};
 use super::store_files::StoreFiles;
 use crate::member::LocalMember;
@@ -167,12 +168,14 @@ impl RepositoryFiles for DeploymentRepositories {
         let began = Instant::now();
         let data = Arc::new(data);
 
+        let wait = CopyWait::for_call();
         let mut failures = 0;
         loop {
             match self.attempt(call, Arc::clone(&data)).await {
-                Err(error) if began.elapsed() < self.retry_time(&error) => failures += 1,
+                Err(error) if began.elapsed() < self.retry_time(&error) => wait.set_error(&error),
                 answer => return answer,
             }
+            failures += 1;
             tokio::time::sleep(RETRY_BACKOFF.delay(failures)).await;
         }
     }

@@ -78,6 +78,11 @@ fn of_all_services(state: &ClusterState, deployment: &Deployment) -> Option<Depl
     if let Some(migration) = deployment.running_migrations(state).first() {
         message += &format!(", which is {}", awaits_migration(&migration.id));
     }
+    if kind == ConditionKind::AwaitsStage
+        && let Some(error) = super::copies::update_error(state, deployment)
+    {
+        message += &format!("; {error}");
+    }
     Some(DeploymentCondition::new(kind, "volumes", message))
 }
 

@@ -36,7 +36,10 @@ pub(super) fn complete(deployment: &Deployment, conditions: &mut [DeploymentCond
             continue;
         };
 
-        let advice = advice(deployment, cause);
+        let advice = cause
+            .advice
+            .clone()
+            .unwrap_or_else(|| advice(deployment, cause));
         conditions[index].report_as(topic, problem, advice);
     }
 }

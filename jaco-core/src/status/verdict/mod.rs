@@ -7,6 +7,7 @@
 //! | `serving` | outages, stops and maintenance, and from `certificates` the routes without one |
 //! | `failing` | crash loops and failed runs, which can hide behind a complete change |
 //! | `data` | backups and standby copies |
+//! | `copies` | the stops, pauses and waits for a copy |
 //! | `unreached` | the unreachable nodes that have missed a stop or a closed address |
 //! | `probation` | none: it returns the time for which a complete change must last |
 //! | `incidents` | none: it assigns a topic to trouble, unless that is reported already |
@@ -25,6 +26,7 @@
 mod blockers;
 mod certificates;
 pub(crate) mod change;
+mod copies;
 mod data;
 mod failing;
 mod incidents;
@@ -54,6 +56,7 @@ pub fn verdict(state: &ClusterState, deployment: &Deployment) -> Verdict {
         conditions = change::conditions(state, deployment);
         conditions.extend(failing::conditions(state, deployment));
         conditions.extend(data::conditions(state, deployment));
+        conditions.extend(copies::pauses(state, deployment));
         conditions.extend(unreached::condition(state, deployment));
         conditions.extend(of_automation(state, deployment));
         conditions.extend(serving::conditions(state, deployment, &conditions));

@@ -206,6 +206,8 @@ pub enum ConditionKind {
     AwaitsTurn,
     /// A route answers 503 until its first certificate is issued.
     AwaitsCertificate,
+    /// Containers have been paused for seconds, for a snapshot of their volume.
+    PausedForCopy,
     /// A one-off container or a global service has no node.
     Unplaced,
     Stopped,
@@ -262,7 +264,9 @@ impl ConditionKind {
             | Self::AwaitsReplicas
             | Self::AwaitsDependency
             | Self::AwaitsTurn => (Severity::Progress, ChangeEffect::Delays),
-            Self::AwaitsCertificate => (Severity::Progress, ChangeEffect::None),
+            Self::AwaitsCertificate | Self::PausedForCopy => {
+                (Severity::Progress, ChangeEffect::None)
+            }
             Self::Stopped | Self::Maintenance | Self::Source | Self::VariablesPending => {
                 (Severity::Note, ChangeEffect::None)
             }

@@ -113,6 +113,10 @@ pub(super) fn outstanding(
         return running_job(deployment, name).or_else(|| ended_server(deployment, name));
     }
 
+    if let Some(stop) = super::copies::stop(state, deployment, name) {
+        return Some(stop);
+    }
+
     let idle = idle_rows(state, deployment, name);
     let message = match idle.iter().find(|row| row.message.is_some()) {
         Some(row) => describe(row),

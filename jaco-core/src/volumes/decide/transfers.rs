@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::copy_records::{URGENT_BACKOFF, change, failure, outdated};
 use super::instances::{Transition, change_history, transition};
 use super::records::{change_replica, forget_replica, retire_replica};
-use super::{replaced_data, update_data, volumes};
+use super::{deadlines, replaced_data, update_data, volumes};
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Phase, Replica};
@@ -80,7 +80,8 @@ pub(crate) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> 
 }
 
 /// Records a transfer without checking it.
-pub(super) fn start(state: &mut ClusterState, by: &Identity, transfer: Transfer) {
+pub(super) fn start(state: &mut ClusterState, by: &Identity, mut transfer: Transfer) {
+    transfer.deadline = deadlines::of_stage(state, &transfer);
     audit(state, by, &transfer, "began");
     if transfer.stage == TransferStage::Stopping {
         stop_users(state, &transfer);
@@ -282,6 +283,7 @@ pub(super) fn end_stage(
         }
         (Ok(_), TransferStage::Finishing) => return Err(outdated()),
     }
+    transfer.deadline = deadlines::of_stage(state, &transfer);
     state.volume_copies.transfers.insert(id, transfer);
     Ok(())
 }

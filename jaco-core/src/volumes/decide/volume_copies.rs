@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, outdated};
 use super::instances::{Transition, transition};
-use super::{copy_findings, losses, transfers, update_data};
+use super::{copy_findings, deadlines, losses, transfers, update_data};
 use crate::access::decide::events::record;
 use crate::backoff::Backoff;
 use crate::cluster::audit::EventType;
@@ -169,6 +169,12 @@ fn report(
             stage,
             outcome,
         } => transfers::end_stage(state, node, *transfer, *stage, outcome)?,
+        CopyEvent::Working {
+            volumes,
+            purpose,
+            delay,
+        } => deadlines::record_work(state, (node, deployment), volumes, *purpose, delay),
+        CopyEvent::Overdue { transfer } => deadlines::abandon_overdue(state, *transfer)?,
         CopyEvent::Found { volume, finding } => {
             let id = VolumeId::new(deployment, volume, node);
             copy_findings::apply(state, &id, finding)?;

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::audit::EventType;
+use crate::cluster::copy_delays::CopyPurpose;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::queries::lost_volumes;
@@ -64,6 +65,9 @@ pub struct CopyRow {
     pub next_backup_at: Option<Timestamp>,
     /// True from `jaco backup create` until that backup has been tested.
     pub is_requested: bool,
+    /// The error of the store, while a running backup retries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_error: Option<String>,
     /// The interval of the standby copy, or `None` if none is configured.
     pub standby_seconds: Option<u64>,
     pub standby_node: Option<NodeName>,
@@ -291,6 +295,9 @@ fn row(
         next_backup_at: policy
             .and_then(|it| next_backup(deployment, it, Some(record), state.clock)),
         is_requested: policy.is_some() && record.requested.is_some(),
+        store_error: copies
+            .retried_error(&deployment.name, name, CopyPurpose::Backup)
+            .cloned(),
         standby_seconds: group.standby_interval(state).map(|it| it.as_secs()),
         standby_node: standby.map(|it| it.node.clone()),
         standby_at: standby.map(|it| it.snapshot.at),
@@ -299,7 +306,7 @@ fn row(
             kind: it.kind,
             to: it.to.clone(),
             stage: it.stage,
-            error: it.failure.as_ref().map(|it| it.reason.clone()),
+            error: copies.last_error(it).cloned(),
         }),
         arrival: record.arrival.clone(),
         abandoned: record.abandoned.as_ref().map(|(_, it)| it.clone()),

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
+use jaco_core::cluster::volume_copies::CopyEvent;
 use jaco_core::node::health::intervals::{
     COPY_INTERVAL, LOCK_INTERVAL, REPOSITORY_SWEEP_INTERVAL, RESYNC_INTERVAL,
 };
@@ -85,6 +86,21 @@ impl CopyLoop {
                     .write(member.copy_report(deployment, handover.event))
                     .await;
             }
+        }
+    }
+
+    /// On the leader, abandons the transfers that have kept a service stopped for too long.
+    async fn abandon_overdue(&self, state: &ClusterState) {
+        let member = &self.copier.member;
+        if !member.consensus.status().is_leader() {
+            return;
+        }
+
+        for (id, transfer) in Vec::from_iter(state.volume_copies.overdue(member.clock.now())) {
+            let event = CopyEvent::Overdue { transfer: id };
+            member
+                .write(member.copy_report(&transfer.deployment, event))
+                .await;
         }
     }
 
@@ -156,6 +172,8 @@ impl Reconciler for CopyLoop {
         if self.copier.member.consensus.fork().is_some() {
             return Ok(RESYNC_INTERVAL);
         }
+
+        self.abandon_overdue(state).await;
 
         self.running
             .retain(|key, _| self.tasks.busy().contains(key));

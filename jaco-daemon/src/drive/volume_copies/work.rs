@@ -14,6 +14,7 @@ use jaco_core::volumes::tasks::{CopyTask, CopyWork};
 use super::capture::CopySession;
 use super::copier::Copier;
 use crate::services::copy_error::CopyError;
+use crate::services::copy_watch::CopyWatch;
 use crate::services::snapshot_store::DeploymentRepositories;
 
 /// The result of a task. An obsolete one ends with `Ok`, since its result no longer matters.
@@ -39,7 +40,20 @@ pub(super) fn check_exact(session: &CopySession<'_>) -> CopyResult {
 impl Copier {
     pub(super) async fn run(self: Arc<Self>, task: CopyTask) {
         self.volumes.cleaned_up().await;
-        let Err(error) = self.carry_out(&task).await else {
+        let work = Box::pin(self.carry_out(&task));
+        let outcome = match task.purpose() {
+            Some(purpose) => {
+                let watch = CopyWatch {
+                    member: &self.member,
+                    deployment: &task.deployment,
+                    volumes: task.names().map(str::to_owned).collect(),
+                    purpose,
+                };
+                watch.run(work).await
+            }
+            None => work.await,
+        };
+        let Err(error) = outcome else {
             return;
         };
 
