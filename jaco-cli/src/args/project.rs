@@ -67,6 +67,9 @@ pub(crate) struct ApplyFlags {
     /// Leave behind the data that the project has on this machine, or that services no longer mount
     #[arg(long)]
     pub(crate) start_empty: bool,
+    /// Update without a snapshot of the data first, as when the store is failing
+    #[arg(long)]
+    pub(crate) no_save: bool,
     /// Show what would change, and build and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -120,6 +120,7 @@ async fn submit(
         bundle: bytes.clone(),
         dry_run,
         pull: args.flags.pull,
+        no_save: args.flags.no_save,
         ..messages::ApplyRequest::default()
     };
 

@@ -415,6 +415,8 @@ pub enum Command {
 pub enum ApplyOrigin {
     /// A client has sent them, or a backup had them.
     Files,
+    /// A client has sent them, and the update waits for no snapshot.
+    UnsavedFiles,
     Preview(PreviewOpening),
     Source(SourceApply),
     /// They are those of an earlier revision, with the current variables.

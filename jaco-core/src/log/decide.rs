@@ -58,8 +58,8 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::members::decide::{imports, keys, membership, node_findings};
 use crate::network::decide::networks;
 use crate::volumes::decide::{
-    backups, compose_origin, hooks, host_data, losses, names, records, retries, volume_copies,
-    volumes,
+    backups, compose_origin, hooks, host_data, losses, names, records, retries, update_data,
+    volume_copies, volumes,
 };
 
 /// Changes the state as a proposal asks. A rejected or repeated one changes nothing.
@@ -137,16 +137,19 @@ fn apply_files(
         ApplyOrigin::Source(poll) if caller.identity == Identity::of_source(name) => {
             sources::apply(state, caller, bundle, spec, poll)
         }
-        ApplyOrigin::Files if !name.is_preview() => {
+        ApplyOrigin::Files | ApplyOrigin::UnsavedFiles if !name.is_preview() => {
             let before = state
                 .deployments
                 .get(name)
                 .map(|found| Arc::clone(found.spec()));
             let outcome = deploy::apply(state, caller, bundle, spec)?;
             compose_origin::record(state, bundle, spec, before.as_deref());
+            if *origin == ApplyOrigin::UnsavedFiles {
+                update_data::skip_snapshot(state, &caller.identity, name);
+            }
             Ok(outcome)
         }
-        ApplyOrigin::Files => Err(Error::invalid(
+        ApplyOrigin::Files | ApplyOrigin::UnsavedFiles => Err(Error::invalid(
             "preview",
             format!("{name} is a preview; use `jaco preview up`"),
         )),

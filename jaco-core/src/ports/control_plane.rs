@@ -382,6 +382,8 @@ pub struct DeployOptions {
     pub dry_run: bool,
     /// If true, image tags are resolved to digests again.
     pub pull: bool,
+    /// If true, the update waits for no snapshot.
+    pub skips_save: bool,
     /// True if the files come from a revision or a backup, and not from the caller.
     pub is_stored: bool,
     /// The poll of the git source that has found the files.

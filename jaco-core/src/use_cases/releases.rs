@@ -520,9 +520,8 @@ impl EditedRelease {
 
         let options = DeployOptions {
             dry_run,
-            pull: false,
             is_stored: true,
-            poll: None,
+            ..DeployOptions::default()
         };
         plane.deploy(caller, self.bundle.clone(), options).await
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::Destination;
+use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volume_copies::{
@@ -579,4 +580,25 @@ fn change_of_the_store_protects_the_snapshots_of_updates() {
     assert!(plan_refill(&cluster.state, &same, StoreContents::Empty).is_ok());
     update(&mut cluster, SETTINGS, COMPOSE, 3);
     assert!(plan_refill(&cluster.state, &same, StoreContents::Empty).is_err());
+}
+
+#[test]
+fn hotfix_skips_the_snapshot_even_of_a_waiting_revision() {
+    // The hotfix has the files of the waiting revision, or other ones.
+    for tag in ["2", "3"] {
+        let mut cluster = deployed(SETTINGS, COMPOSE);
+        update(&mut cluster, SETTINGS, COMPOSE, 2);
+        assert!(hooks(&cluster).is_empty());
+
+        let mut hotfix = shop::command(SETTINGS, &COMPOSE.replace("TAG", tag));
+        if let Command::Apply { origin, .. } = &mut hotfix {
+            *origin = ApplyOrigin::UnsavedFiles;
+        }
+        cluster.must(hotfix);
+        run(&mut cluster);
+
+        end_hook(&mut cluster, Completed);
+        assert_eq!(serving(&cluster, "web"), [format!("app:{tag}")]);
+        assert!(act(&mut cluster, undo(1)).is_err());
+    }
 }

@@ -139,6 +139,7 @@ impl DeploymentCalls for LocalControlPlane {
             .transpose()?;
         let (origin, of_preview) = match (of_preview, options.poll) {
             (Some((origin, notices)), _) => (origin, Some(notices)),
+            (None, None) if options.skips_save => (ApplyOrigin::UnsavedFiles, None),
             (None, poll) => (poll.map_or(ApplyOrigin::Files, ApplyOrigin::Source), None),
         };
         rules::check_revision(&state, &spec, &caller.rights)?;

@@ -60,6 +60,7 @@ impl Deploy for Api {
         let options = DeployOptions {
             dry_run: request.dry_run,
             pull: request.pull,
+            skips_save: request.no_save,
             ..DeployOptions::default()
         };
         let mut bundle = MANIFEST_PERMITS

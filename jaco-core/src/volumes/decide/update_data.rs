@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::copy_records::change;
+use crate::access::decide::events;
+use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, HookRun};
 use crate::cluster::volume_copies::{CopyKind, Transfer, TransferStage, VolumeSnapshot};
 use crate::cluster::volumes::InstanceState;
 use crate::error::{Error, ErrorCode, ErrorKind};
-use crate::id::{DeploymentName, HookKind, ServiceName};
+use crate::id::{DeploymentName, HookKind, Identity, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 use crate::placement::volume_group::VolumeGroup;
 
@@ -118,6 +120,30 @@ fn request(
         pending,
         ..DataStage::default()
     }
+}
+
+/// Lets the current revision continue without the snapshot that it waits for. The backup stays
+/// requested, and counts as a scheduled one.
+pub(crate) fn skip_snapshot(state: &mut ClusterState, by: &Identity, name: &DeploymentName) {
+    let data = state.deployments[name].update().data.as_ref();
+    let Some(data) = data.filter(|data| !data.is_restore && data.is_running()) else {
+        return;
+    };
+
+    let volumes = Vec::from_iter(data.pending.clone()).join(", ");
+    let payload: &[(&str, &dyn std::fmt::Display)] = &[
+        ("deployment", name),
+        ("volumes", &volumes),
+        ("outcome", &"skipped"),
+    ];
+    events::record(state, by, EventType::VolumeBackup, payload);
+
+    let deployment = Arc::make_mut(&mut state.deployments[name]);
+    deployment.ground = state.index;
+    deployment.change_update(deployment.current, |record| {
+        record.data = None;
+        record.passed_at = state.clock;
+    });
 }
 
 pub(crate) fn changed_services(

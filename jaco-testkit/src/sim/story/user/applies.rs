@@ -36,8 +36,7 @@ impl UserSession<'_> {
         let options = DeployOptions {
             dry_run: action == UserAction::ApplyDryRun,
             pull: action == UserAction::ApplyPull,
-            is_stored: false,
-            poll: None,
+            ..DeployOptions::default()
         };
         self.deploy(bundle, options).await
     }
