@@ -234,9 +234,9 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Maintenance(command) => commands::maintenance::run(context, command).await,
         CliCommand::Restart {
             targets,
-            in_place,
+            recreate,
             waiting,
-        } => commands::revisions::restart(context, &targets, in_place, waiting).await,
+        } => commands::revisions::restart(context, &targets, recreate, waiting).await,
         CliCommand::Stop {
             target,
             yes,

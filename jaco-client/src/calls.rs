@@ -109,7 +109,7 @@ calls! {
         /// Changes the replica count of one or more services.
         scale = DeployClient::scale(ScaleRequest) -> deployments::view::changes::AppliedRevision,
             since Version::new(0, 4, 0);
-        /// Replaces replicas with new ones, or restarts their containers in place.
+        /// Restarts the containers of replicas in turn, or replaces them with new ones.
         restart = DeployClient::restart(RestartRequest)
             -> deployments::view::changes::AppliedRevision,
             since Version::new(0, 4, 0);

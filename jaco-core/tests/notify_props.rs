@@ -406,6 +406,7 @@ fn failed_rollout_and_exhausted_replica_are_notified() {
         status,
         started_at: Timestamp(at),
         restarts: false,
+        keeps_containers: false,
         is_rollback: status == RolloutStatus::RolledBack,
         silent_ports: BTreeSet::new(),
         was_running: false,

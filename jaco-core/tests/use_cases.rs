@@ -155,7 +155,7 @@ fn rollback_checks_rights_before_revisions() {
 #[test]
 fn restart_creates_a_revision_for_a_known_service() {
     let node = Follower::new();
-    let restart = |name| ready(node.restart(&root(), &shop(), Some(ServiceName::new(name))));
+    let restart = |name| ready(node.restart(&root(), &shop(), Some(ServiceName::new(name)), false));
     assert_eq!(restart("web").unwrap().revision, 2);
     assert_eq!(restart("db").unwrap_err().code, ErrorCode::ServiceNotFound);
 }

@@ -161,6 +161,7 @@ fn bridge_passes_reports_and_holds_back_changes() {
     let disguised = Command::Restart {
         deployment: "shop".into(),
         service: Some(r#"@extension:{"report_of_node":["n1",{"moved":["a","b"]}]}"#.into()),
+        recreate: false,
     };
     for command in [
         Command::Delete {

@@ -252,6 +252,13 @@ impl ContainerRuntime for DockerRuntime {
         restarted.inspect_err(|_| self.forget_inspections())
     }
 
+    async fn stop(&self, container_id: &str) -> Result<(), RuntimeError> {
+        let stopped = self.lifecycle.halt(container_id).await;
+        // The engine's event may arrive after the next listing.
+        self.forget_inspections();
+        stopped
+    }
+
     async fn check_health(&self, container_id: &str) -> Result<bool, RuntimeError> {
         hooks::check_health(self.engine(), container_id).await
     }

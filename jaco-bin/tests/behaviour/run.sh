@@ -36,7 +36,7 @@ else
     start() { jaco apply jaco.yaml --no-wait >&2; }
     up() { jaco apply jaco.yaml --wait --timeout 150s >&2; }
     down() { jaco delete "$project" --yes >&2; }
-    restart() { jaco restart --in-place "$project/$1" >&2; }
+    restart() { jaco restart "$project/$1" >&2; }
     scale() { jaco scale "$project/$1=$2" >&2; }
     inside() { jaco exec "$project/$1" -- "${@:2}"; }
     one_off() { timeout 150 jaco run "$project/$1" -- "${@:2}"; }

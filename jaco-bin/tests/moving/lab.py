@@ -256,13 +256,13 @@ class Project:
     def restart(self, service: str = "app") -> None:
         """Replaces the containers of a service."""
         if self.is_on_jaco:
-            self.jaco("restart", f"{self.name}/{service}", *WAIT)
+            self.jaco("restart", f"{self.name}/{service}", "--recreate", *WAIT)
         else:
             self.compose("up", "--detach", "--force-recreate", "--no-deps", service)
 
     def restart_in_place(self, service: str) -> None:
         if self.is_on_jaco:
-            self.jaco("restart", f"{self.name}/{service}", "--in-place", *WAIT)
+            self.jaco("restart", f"{self.name}/{service}", *WAIT)
         else:
             self.compose("restart", service)
 

@@ -249,7 +249,7 @@ def revive(project: Project, service: Service) -> None:
     """Starts a killed service if its restart policy leaves that to the user."""
     if service.restart == "no" and project.is_on_jaco:
         # A wait is for the entire deployment, whose other service may still be down.
-        project.jaco("restart", f"{project.name}/{service.name}", "--in-place", "--no-wait")
+        project.jaco("restart", f"{project.name}/{service.name}", "--no-wait")
     elif service.restart in (None, "no") and not project.is_on_jaco:
         project.compose("start", service.name)
 

@@ -121,7 +121,7 @@ END
     jaco exec access/app -- sh -c 'mkdir /folder/new && chmod 600 /mode/file'
     jaco exec access/app -- chown 33 /owner/file
 
-    jaco restart access --wait
+    jaco restart access --recreate --wait
     prints '^600.33$' jaco exec access/app -- \
         sh -c 'test -d /folder/new && stat -c %a /mode/file && stat -c %u /owner/file'
     omits unchanged jaco volume list access

@@ -41,14 +41,16 @@ END
     prints '^no$' docker inspect --format '{{.HostConfig.RestartPolicy.Name}}' shop-db-1_compose
 
     fails 'db is a database' jaco scale shop/db=2 --yes
-    jaco restart --wait
+    jaco restart --recreate --wait
     prints shop-db-2 docker ps
     prints "^$name\$" inside hostname
 
     inside 'echo kept >/outside-any-mount'
     docker kill shop-db-2
     eventually prints kept inside 'cat /outside-any-mount'
-    jaco restart --in-place --wait
+    jaco restart --wait
+    jaco stop
+    jaco start
     prints kept inside 'cat /outside-any-mount'
 
     echo edit >uploads/settings

@@ -52,7 +52,7 @@ first_writes_meet() {
     prints 'the replicas of web run on one node' apply
 
     eventually prints 'race/./storage.*race/./uploads' jaco volume list race
-    jaco restart race --wait
+    jaco restart race --recreate --wait
     prints '^6$' jaco exec race/web -- sh -c 'ls /uploads | grep -c new'
     omits 'other writes' jaco status race
     omits jaco_race jaco volume list race
@@ -101,7 +101,7 @@ owners_follow_a_service() {
     prints '^33$' jaco exec owners/app -- stat -c %u /settings/fixed
 
     jaco exec owners/app -- chown 44 /settings/fixed
-    jaco restart owners/app --wait
+    jaco restart owners/app --recreate --wait
     prints '^44$' jaco exec owners/app -- stat -c %u /settings/fixed
     jaco delete owners
 }
@@ -126,7 +126,7 @@ replica_waits_for_its_volume() {
         "app: {volumes: ['data:/data']}"
     apply
     jaco stop split --wait
-    docker volume rm jaco_split_data
+    lose_volume jaco_split_data
 
     fails 'split/data is missing on node-1' jaco start split --wait
     eventually prints split-app replicas_on split node-2
@@ -142,7 +142,7 @@ replica_waits_for_its_volume() {
 
     # A restore by hand creates the volume without labels.
     jaco stop split --wait
-    docker volume rm jaco_split_data
+    lose_volume jaco_split_data
     docker run --rm --volume jaco_split_data:/data --entrypoint touch "$REGISTRY/sleep:1" /data/back
 
     fails 'split/data is missing on node-1' jaco start split --wait
@@ -150,12 +150,18 @@ replica_waits_for_its_volume() {
     prints back docker exec "$(replicas_on split node-1)" ls /data
 }
 
+# Docker removes no volume that a stopped container mounts.
+lose_volume() {
+    docker container prune --force
+    docker volume rm "$1"
+}
+
 unnamed_volume_is_not_replaced() {
     project plain 'services: [{name: app, placement: hosts, hosts: [node-1]}]' \
         "app: {volumes: ['/data']}"
     apply
     jaco stop plain --wait
-    docker volume rm "$(docker volume ls --quiet --filter name=jaco_plain_app)"
+    lose_volume "$(docker volume ls --quiet --filter name=jaco_plain_app)"
 
     fails 'plain/app:/data is missing on node-1' jaco start plain --wait
     omits jaco_plain docker volume ls
@@ -172,12 +178,12 @@ unnamed_volume_is_lost_with_a_named_one() {
     jaco exec mixed/app -- touch /data/kept
     jaco stop mixed --wait
     jaco backup export mixed/data mixed.tar.gz
-    docker volume rm "$(docker volume ls --quiet --filter name=jaco_mixed_app)"
+    lose_volume "$(docker volume ls --quiet --filter name=jaco_mixed_app)"
 
     fails 'mixed/app:/extra is missing on node-1' jaco start mixed --wait
     fails 'missing in Docker' jaco backup export mixed/app:/extra extra.tar.gz
     jaco stop mixed --wait
-    docker volume rm jaco_mixed_data
+    lose_volume jaco_mixed_data
 
     fails 'app:/extra is missing too, it then starts empty' jaco start mixed --wait
     jaco backup import mixed/data mixed.tar.gz
@@ -194,6 +200,6 @@ apply_overtakes_a_delete() {
     jaco delete again --no-wait
     apply
     jaco exec again/db -- touch /data/new
-    jaco restart again/db --wait
+    jaco restart again/db --recreate --wait
     prints '^new$' jaco exec again/db -- ls /data
 }

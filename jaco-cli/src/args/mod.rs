@@ -198,19 +198,19 @@ pub(crate) enum CliCommand {
         /// Replica ID, such as shop-web-1, <deployment>/<service>, or <service> next to jaco.yaml
         replica: String,
     },
-    /// Restart a deployment or service with a rolling update
+    /// Restart the containers of a deployment or service in turn
     Restart {
         /// <deployment>, or one or more <deployment>/<service> (default: the deployment of
         /// ./jaco.yaml)
         #[arg(value_name = "TARGET")]
         targets: Vec<String>,
-        /// Keep the containers and their files, and restart all at once, like docker compose
+        /// Create new containers, which lack the files outside their mounts
         #[arg(long)]
-        in_place: bool,
+        recreate: bool,
         #[command(flatten)]
         waiting: WaitArgs,
     },
-    /// Scale a deployment or service to zero; named volumes are kept
+    /// Stop a deployment or service; its containers and volumes are kept
     Stop {
         /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml)
         target: Option<String>,

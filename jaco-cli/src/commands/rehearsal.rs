@@ -116,6 +116,7 @@ impl RehearsalCopy for RemoteCopy<'_> {
 
         let request = messages::RestartRequest {
             deployment: self.name.to_string(),
+            recreate: true,
             ..messages::RestartRequest::default()
         };
         with_retries(|| self.client.restart(request.clone())).await

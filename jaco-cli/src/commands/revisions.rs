@@ -22,8 +22,7 @@ pub(crate) async fn rm(context: &Context, args: DeleteArgs) -> Result<(), Failur
 
     if target.shadowed_service.is_some() || !target.service.is_empty() {
         let message = format!(
-            "\"{}\" is a service; `jaco stop` removes its containers, and `jaco delete` removes a \
-             deployment",
+            "\"{}\" is a service; `jaco stop` stops it, and `jaco delete` removes a deployment",
             args.deployment
         );
         return Err(Error::invalid("deployment", message).into());
@@ -124,7 +123,7 @@ pub(crate) async fn scale(
 pub(crate) async fn restart(
     context: &Context,
     arguments: &[String],
-    in_place: bool,
+    recreate: bool,
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let mut targets = restart_targets(context, arguments).await?;
@@ -133,19 +132,14 @@ pub(crate) async fn restart(
 
     // Each service gets a revision. The last one continues the rollouts of the others.
     for target in &targets {
-        let applied = restart_target(context, target, in_place, files).await?;
+        let applied = restart_target(context, target, recreate, files).await?;
         print_changes(context, &applied);
         context.printer.note(&format!(
             "Restarting {target} in revision {}",
             applied.revision
         ));
     }
-    let applied = restart_target(context, &last, in_place, files).await?;
-    if !in_place {
-        context
-            .printer
-            .note("New containers drop the files outside their mounts; --in-place keeps them.");
-    }
+    let applied = restart_target(context, &last, recreate, files).await?;
 
     let line = revision(&applied);
     finish(context, applied, waiting, line).await
@@ -270,14 +264,14 @@ fn folder_files(context: &Context, arguments: &[String], targets: &[CommandTarge
 async fn restart_target(
     context: &Context,
     target: &CommandTarget,
-    in_place: bool,
+    recreate: bool,
     expected_files: &[String],
 ) -> Result<AppliedRevision, Failure> {
     let client = client(&context.global)?;
     let request = messages::RestartRequest {
         deployment: target.deployment.clone(),
         service: target.service.clone(),
-        in_place,
+        recreate,
         expected_files: expected_files.to_vec(),
     };
 

@@ -45,12 +45,7 @@ pub(crate) async fn stop(
 
     if !services.is_empty() {
         let names: Vec<&str> = services.iter().map(ServiceName::as_str).collect();
-        let consequence = format!(
-            "This removes the containers of {} in {}, with their files outside any mount. Volumes \
-             are kept.",
-            names.join(", "),
-            target.deployment
-        );
+        let consequence = format!("This stops {} in {}.", names.join(", "), target.deployment);
         confirm(context, &consequence, yes)?;
     }
 

@@ -116,7 +116,6 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::Maintenance { deployment, .. }
         | Command::SteerUpdate(deployment, _)
         | Command::SteerSource(deployment, _)
-        | Command::RestartInPlace(deployment, _)
         | Command::ScaleTogether(deployment, _)
         | Command::ApproveCommit(deployment, _)
         | Command::Undelete(deployment)

@@ -261,6 +261,8 @@ pub enum Command {
     Restart {
         deployment: DeploymentName,
         service: Option<ServiceName>,
+        /// True to create new containers, which lack the files outside their mounts.
+        recreate: bool,
     },
     /// Applies the scheduler's plan for the state at index `after`. Steps whose basis has changed
     /// since then are ignored.
@@ -337,8 +339,6 @@ pub enum Command {
     },
     /// Records the checks of watched tags, or rolls out their new images.
     FollowTags(DeploymentName, TagCommand),
-    /// Stops and starts the existing containers of a service, or of all.
-    RestartInPlace(DeploymentName, Option<ServiceName>),
     /// Scales several services in this order, or none of them.
     ScaleTogether(DeploymentName, Vec<(ServiceName, u32)>),
     /// Brings a deleted deployment back.

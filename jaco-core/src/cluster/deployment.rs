@@ -85,6 +85,17 @@ pub struct Deployment {
     pub failed_runs: Vec<Arc<FailedRun>>,
     /// All replicas, including those that are draining or stopping.
     pub replicas: OrdMap<ReplicaId, Arc<Replica>>,
+    /// The containers that `jaco stop` or `jaco restart` keeps for the next replicas.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub kept_containers: OrdMap<ReplicaId, KeptContainer>,
+}
+
+/// A container that stays on its node when its replica stops.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptContainer {
+    pub replica: Arc<Replica>,
+    /// The origin of the replica, from which the container has its host name.
+    pub(crate) origin: u64,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference
@@ -132,7 +143,7 @@ rows!(Deployment {
         maintenance,
         failed_runs
     ],
-    tables: [one_offs],
+    tables: [one_offs, kept_containers],
     nested: [revisions, replicas],
 });
 

@@ -18,6 +18,9 @@ pub struct Rollout {
     pub started_at: Timestamp,
     /// True if all replicas placed before the start are replaced, even if unchanged.
     pub restarts: bool,
+    /// True if the replacements of a restart start the same containers again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_containers: bool,
     /// True if this rollout reverts a failed one. It is never rolled back itself.
     pub is_rollback: bool,
     /// Ports that already had no listener before the rollout. They do not block any step.

@@ -42,6 +42,7 @@ use crate::cluster::command::{Applied, ApplyOrigin, Command, Observed, Outcome, 
 use crate::cluster::deployment::Observation;
 use crate::cluster::sources::GitSource;
 use crate::cluster::state::ClusterState;
+use crate::cluster::volumes::VolumeAccess;
 use crate::deployments::decide::{
     crashes, deleted, deploy, failed_runs, files, image_updates, maintenance, one_offs, previews,
     releases, schedule, settings, sources, usage, variables,
@@ -279,7 +280,17 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             told,
             refusal,
         } => incidents::record_delivery(state, receiver, *of, told, refusal.as_deref()),
-        Command::Volume { id, access } => volumes::admit(state, identity, id, *access),
+        Command::Volume { id, access } => {
+            let volume = id.recorded(state).volume;
+
+            // An import that fails removes its volume too.
+            if matches!(access, VolumeAccess::Remove | VolumeAccess::Restore)
+                && let Some(deployment) = state.deployments.get_mut(&id.deployment)
+            {
+                Arc::make_mut(deployment).drop_kept_users(&volume, |node| *node == id.node);
+            }
+            volumes::admit(state, identity, id, *access)
+        }
         Command::VolumeCopies(step) => volume_copies::step(state, identity, step),
         Command::VolumeHeld { id, is_held } => volumes::hold(state, id, *is_held),
         Command::Exec {
@@ -324,7 +335,8 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
         Command::Restart {
             deployment,
             service,
-        } => deploy::restart(state, caller, deployment, service.as_ref()),
+            recreate,
+        } => deploy::restart(state, caller, deployment, service.as_ref(), *recreate),
         Command::Maintenance { deployment, mode } => {
             maintenance::set(state, &caller.identity, deployment, mode.as_ref())
         }
@@ -369,11 +381,6 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
         } => updates::record_doubts(state, deployment, *revision, doubted, untried),
         Command::FollowTags(name, command) => {
             image_updates::run(state, caller, name, command.clone())
-        }
-        Command::RestartInPlace(name, service) => {
-            let outcome = deploy::restart(state, caller, name, service.as_ref())?;
-            retries::keep_containers(state, name);
-            Ok(outcome)
         }
         Command::ScaleTogether(name, sizes) => deploy::scale_together(state, caller, name, sizes),
         Command::Undelete(name) => rollbacks::undelete(state, caller, name),

@@ -67,10 +67,21 @@ pub fn desired(state: &ClusterState, node: &NodeName) -> BTreeMap<String, Bridge
         .collect()
 }
 
-/// Returns the scopes of the networks that the replicas on this node use.
+/// Returns the scopes of the networks that the containers on this node use. Docker cannot start a
+/// stopped container whose network has been re-created.
 pub(crate) fn hosted(state: &ClusterState, node: &NodeName) -> BTreeSet<Scope> {
+    let kept = state
+        .deployments
+        .values()
+        .flat_map(|deployment| deployment.kept_containers.values())
+        .map(|kept| &kept.replica);
+
     let mut hosted = BTreeSet::new();
-    for replica in state.replicas().filter(|replica| replica.node == *node) {
+    for replica in state
+        .replicas()
+        .chain(kept)
+        .filter(|replica| replica.node == *node)
+    {
         for network in replica.addresses.keys() {
             hosted.insert(Scope::new(&replica.deployment, network));
         }

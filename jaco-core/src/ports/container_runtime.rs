@@ -135,6 +135,14 @@ pub trait ContainerRuntime: Send + Sync + 'static {
         ))
     }
 
+    /// Stops a container and keeps it for [`Self::restart`]. Fails with [`RuntimeError::Refused`]
+    /// if only its removal can stop it.
+    async fn stop(&self, _container_id: &str) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Refused(
+            "this engine cannot keep containers".to_owned(),
+        ))
+    }
+
     /// Runs a container's health check once, and returns true if it passes. The engine's own record
     /// of the health is not affected. Fails if the check exceeds its timeout.
     async fn check_health(&self, container_id: &str) -> Result<bool, RuntimeError> {

@@ -217,19 +217,30 @@ impl<'a> Update<'a> {
 
     /// Returns the number of replicas to replace at a time. A configured zero means all.
     pub(super) fn parallelism(&self, wanted: usize) -> usize {
-        match self.config().parallelism as usize {
+        let configured = match self.config().parallelism as usize {
             _ if self.spec.kind == ServiceKind::Job => wanted.max(1),
             0 => wanted.max(1),
             some => some,
+        };
+
+        // No substitute can start first, so another replica has to serve meanwhile.
+        if self.keeps_containers() {
+            configured.min(wanted.saturating_sub(1)).max(1)
+        } else {
+            configured
         }
+    }
+
+    fn keeps_containers(&self) -> bool {
+        self.moving()
+            .is_some_and(|rollout| rollout.keeps_containers)
     }
 
     /// Returns true if the new replica starts before the old one stops.
     pub(super) fn starts_first(&self) -> bool {
         let order = self.config().order;
-        self.spec
-            .stop_first_reason(order, self.has_unnamed_volume)
-            .is_none()
+        let reason = self.spec.stop_first_reason(order, self.has_unnamed_volume);
+        reason.is_none() && !self.keeps_containers()
     }
 
     /// Returns true if a replica is stable, so that the next step can follow.

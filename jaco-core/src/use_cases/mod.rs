@@ -190,28 +190,19 @@ pub trait UseCases: StateCalls + DeploymentCalls {
         Ok(applied)
     }
 
-    /// Replaces the replicas of one service, or of all, in a new revision.
+    /// Restarts one service, or all, in a new revision. `recreate` replaces their containers.
     async fn restart(
         &self,
         caller: &Caller,
         deployment: &DeploymentName,
         service: Option<ServiceName>,
+        recreate: bool,
     ) -> Result<AppliedRevision, Error> {
         let command = Command::Restart {
             deployment: deployment.clone(),
             service,
+            recreate,
         };
-        commit_revision(self, caller, deployment, command).await
-    }
-
-    /// Stops and starts the existing containers of one service, or of all, in a new revision.
-    async fn restart_in_place(
-        &self,
-        caller: &Caller,
-        deployment: &DeploymentName,
-        service: Option<ServiceName>,
-    ) -> Result<AppliedRevision, Error> {
-        let command = Command::RestartInPlace(deployment.clone(), service);
         commit_revision(self, caller, deployment, command).await
     }
 

@@ -345,7 +345,8 @@ fn any_command() -> impl Strategy<Value = Command> {
         }),
         name().prop_map(|deployment| Command::Restart {
             deployment,
-            service: None
+            service: None,
+            recreate: false,
         }),
         (who(), any::<bool>()).prop_map(|(name, every)| Command::TokenIssue {
             hash: format!("of-{name}"),

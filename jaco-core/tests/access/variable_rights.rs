@@ -335,6 +335,7 @@ fn host_access_covers_the_other_services_and_volumes() {
         Command::Restart {
             deployment: deployment(),
             service: None,
+            recreate: false,
         },
     )
     .unwrap();

@@ -525,6 +525,7 @@ fn restart_of_a_stopped_service_is_refused() {
     let all = Command::Restart {
         deployment: "shop".into(),
         service: None,
+        recreate: false,
     };
     assert!(shop::refusal(&cluster, &all).ends_with("run `jaco start shop`"));
     assert!(shop::refusal(&cluster, &shop::restart("web")).ends_with("`jaco start shop/web`"));

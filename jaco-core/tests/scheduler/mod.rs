@@ -8,6 +8,7 @@ mod hooks;
 mod job_reruns;
 mod jobs_props;
 mod judge;
+mod kept_containers;
 mod minimum_replicas_props;
 mod node_return_props;
 mod one_offs;

@@ -158,6 +158,7 @@ fn restart_replaces_every_replica_once() {
     cluster.must(Command::Restart {
         deployment,
         service,
+        recreate: true,
     });
     cluster.settle();
     assert_eq!(status(&cluster), RolloutStatus::Completed);
@@ -456,6 +457,7 @@ fn unserving_replica_is_replaced_despite_an_unfilled_slot() {
     cluster.must(Command::Restart {
         deployment: DeploymentName::new("d"),
         service: None,
+        recreate: true,
     });
     for _ in 0..20 {
         cluster.obey();

@@ -5,7 +5,9 @@ use jaco_core::cluster::deployment::Replica;
 use jaco_core::status::overview::status;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::shop::{apply, converge, lose, only, replicas, restart, running, scale};
+use crate::support::shop::{
+    apply, converge, lose, only, recreate, replicas, restart, running, scale,
+};
 
 const GROUP: &str =
     "services: [{name: m1, group: kv}, {name: m2, group: kv}, {name: m3, group: kv}]";
@@ -65,7 +67,7 @@ fn group_waits_while_a_member_is_stopped() {
 
     cluster.must(restart("m1"));
     converge(&mut cluster, |_| {});
-    assert_eq!(only(&cluster, "m1").number, 1);
+    assert_eq!(only(&cluster, "m1").generation, 1);
 
     let status = status(&cluster.state, None, None).unwrap();
     assert!(status.deployments[0].status_details["m1"].contains("jaco start shop/m3"));
@@ -74,7 +76,7 @@ fn group_waits_while_a_member_is_stopped() {
     converge(&mut cluster, |cluster| {
         assert!(serving_members(cluster) >= 2);
     });
-    assert_eq!(only(&cluster, "m1").number, 2);
+    assert_eq!(only(&cluster, "m1").generation, 2);
 }
 
 #[test]
@@ -106,7 +108,7 @@ fn dependents_restart_after_their_dependency() {
         if is_update {
             apply(&mut cluster, "", &chain(2)).unwrap();
         } else {
-            cluster.must(restart("web"));
+            cluster.must(recreate("web"));
         }
         converge(&mut cluster, |_| {});
 
@@ -166,5 +168,8 @@ fn restart_continues_after_another_revision() {
     cluster.must(scale("m3", 0));
     converge(&mut cluster, |_| {});
 
-    assert_eq!(["m1", "m2"].map(|name| only(&cluster, name).number), [2; 2]);
+    assert_eq!(
+        ["m1", "m2"].map(|name| only(&cluster, name).generation),
+        [2; 2]
+    );
 }

@@ -108,6 +108,15 @@ pub fn restart(service: &str) -> Command {
     Command::Restart {
         deployment: "shop".into(),
         service: Some(service.into()),
+        recreate: false,
+    }
+}
+
+pub fn recreate(service: &str) -> Command {
+    Command::Restart {
+        deployment: "shop".into(),
+        service: Some(service.into()),
+        recreate: true,
     }
 }
 

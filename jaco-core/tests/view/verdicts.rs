@@ -623,7 +623,7 @@ fn restart_does_not_wait_for_the_port_of_a_sidecar() {
         "services: {web: {image: vpn, ports: ['8080:80']}, \
          app: {image: app, network_mode: 'service:web'}}",
     );
-    cluster.must(shop::restart("web"));
+    cluster.must(shop::recreate("web"));
     cluster.schedule();
     close_port(&mut cluster, 80);
 

@@ -47,6 +47,7 @@ fn host_name_stays_with_the_data() {
 
     for command in [
         shop::restart("my_queue"),
+        shop::recreate("my_queue"),
         shop::scale("my_queue", 1),
         shop::scale("my_queue", 0),
         Command::Delete {
@@ -80,7 +81,7 @@ fn replicas_with_their_own_data_have_one_address_each() {
     let mut cluster = running(TWO, QUEUE);
     let before = addresses(&cluster);
 
-    cluster.must(shop::restart("my_queue"));
+    cluster.must(shop::recreate("my_queue"));
     converge(&mut cluster, |cluster| {
         assert!(
             before
@@ -94,12 +95,9 @@ fn replicas_with_their_own_data_have_one_address_each() {
 }
 
 #[test]
-fn restart_in_place_keeps_the_replicas() {
+fn restart_keeps_the_replicas() {
     let mut cluster = running(TWO, QUEUE);
-    cluster.must(Command::RestartInPlace(
-        "shop".into(),
-        Some("my_queue".into()),
-    ));
+    cluster.must(shop::restart("my_queue"));
     converge(&mut cluster, |_| {});
 
     let replicas = cluster

@@ -30,6 +30,7 @@ fn change() -> impl Strategy<Value = Vec<Command>> {
         (0..=3_u32).prop_map(|count| vec![shop::scale("db", count)]),
         (1..=3_u32).prop_map(|count| vec![delete(), deploy(count)]),
         Just(vec![shop::restart("db")]),
+        Just(vec![shop::recreate("db")]),
     ]
 }
 

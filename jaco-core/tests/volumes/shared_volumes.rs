@@ -290,7 +290,7 @@ volumes: {data: {}}";
     let mut cluster = shop::running("", compose);
     let home = shop::only(&cluster, "app").node;
 
-    cluster.must(shop::restart("vpn"));
+    cluster.must(shop::recreate("vpn"));
     shop::converge(&mut cluster, |_| {});
     let vpn = shop::only(&cluster, "vpn");
     assert_eq!((vpn.number, &vpn.node), (2, &home));

@@ -82,8 +82,8 @@ impl LogArchiver {
         }
     }
 
-    /// Archives the log of a container that is about to start again. The next pass repeats a
-    /// failed attempt.
+    /// Archives the log of a container that may start again. The next pass repeats a failed
+    /// attempt.
     pub(crate) async fn save_run(&self, replica: &Replica, container: &str) {
         if let Some(origin) = log_archive::origin(&self.member.state(), replica, container) {
             drop(timeout(REMOVAL_TIMEOUT, self.save_running(origin)).await);

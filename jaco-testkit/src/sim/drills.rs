@@ -158,6 +158,7 @@ async fn restart_job(operator: &Operator) -> Result<(), Broken> {
     let restart = Command::Restart {
         deployment: "batch".into(),
         service: Some("extract".into()),
+        recreate: false,
     };
     operator
         .write(operator.admin(), restart)

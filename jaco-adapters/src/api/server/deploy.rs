@@ -300,12 +300,9 @@ impl Deploy for Api {
             losses::check_unedited(running, &request.expected_files).map_err(refuse)?;
         }
 
-        let applied = if request.in_place {
-            self.control_plane
-                .restart_in_place(&caller, &deployment, service)
-        } else {
-            self.control_plane.restart(&caller, &deployment, service)
-        };
+        let applied = self
+            .control_plane
+            .restart(&caller, &deployment, service, request.recreate);
         answer(&applied.await.map_err(refuse)?)
     }
 

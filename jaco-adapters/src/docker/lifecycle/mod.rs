@@ -84,30 +84,13 @@ impl Lifecycle {
         request: &ContainerRequest,
     ) -> Result<(), RuntimeError> {
         let container = self.inspect(id).await?;
-        let Some(container) = container.filter(|container| has_addresses(container, request))
-        else {
+        if !container.is_some_and(|container| has_addresses(&container, request)) {
             return Err(RuntimeError::Refused(
                 "its addresses have changed".to_owned(),
             ));
-        };
-
-        if container
-            .state
-            .is_some_and(|state| state.running == Some(true))
-        {
-            let timing = StopTiming::of(container.config.and_then(|config| config.stop_timeout));
-            self.before_stop(id, request.name.as_str(), timing.grace)
-                .await;
-            self.stop(id, timing).await?;
-
-            let state = self
-                .inspect(id)
-                .await?
-                .and_then(|container| container.state);
-            if state.is_some_and(|state| state.running == Some(true)) {
-                return Err(RuntimeError::Refused("it does not stop".to_owned()));
-            }
         }
+
+        self.halt(id).await?;
 
         let required = required_paths(request);
         if !required.is_empty() {
@@ -121,6 +104,25 @@ impl Lifecycle {
         let started = docker.start_container(id, None::<StartContainerOptions>);
         self.engine.within(LONG_TIMEOUT, started).await?;
         self.after_start(id, &request.spec.post_start).await
+    }
+
+    /// Stops a container after its `pre_stop` hooks, and keeps it.
+    pub(super) async fn halt(&self, id: &str) -> Result<(), RuntimeError> {
+        let Some(container) = self.inspect(id).await?.filter(is_running) else {
+            return Ok(());
+        };
+        let config = container.config.unwrap_or_default();
+        let labels = config.labels.unwrap_or_default();
+        let replica = labels.get(REPLICA_LABEL).map_or("", String::as_str);
+
+        let timing = StopTiming::of(config.stop_timeout);
+        self.before_stop(id, replica, timing.grace).await;
+        self.stop(id, timing).await?;
+
+        if self.inspect(id).await?.as_ref().is_some_and(is_running) {
+            return Err(RuntimeError::Refused("it does not stop".to_owned()));
+        }
+        Ok(())
     }
 
     /// Records the volumes of a container for the guard.
@@ -333,6 +335,11 @@ impl Lifecycle {
             Err(failure) => Err(failure),
         }
     }
+}
+
+fn is_running(container: &ContainerInspectResponse) -> bool {
+    let state = container.state.as_ref();
+    state.is_some_and(|state| state.running == Some(true))
 }
 
 fn has_addresses(container: &ContainerInspectResponse, request: &ContainerRequest) -> bool {

@@ -62,7 +62,7 @@ node-2$ jaco history shop --diff 1..3 --show-secrets
   PASSWORD: other-password
 node-2$ ! jaco history shop --diff 9
   no_previous_revision
-node-1$ jaco restart shop/tick --no-wait
+node-1$ jaco restart shop/tick --recreate --no-wait
 
 # The archive has what a container prints while it stops.
 node-3~ jaco logs shop/tick --previous --grep '^good' | wc -l

@@ -83,7 +83,9 @@ fn no_request_fails_during_update_scale_or_drain() {
                     }
                 });
             }
-            host.jaco_text(&["restart", "web/web"]).unwrap();
+            host.jaco_text(&["restart", "web/web", "--wait"]).unwrap();
+            host.jaco_text(&["restart", "web/web", "--recreate"])
+                .unwrap();
             let ended = poll_until(SOON, "the restart", is_restarted);
             restarted.store(true, Ordering::Relaxed);
             ended.unwrap();

@@ -187,7 +187,7 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             let request = messages::RestartRequest {
                 deployment,
                 service,
-                in_place: false,
+                recreate: false,
                 expected_files: Vec::new(),
             };
             sorted(&with_retries(|| client.restart(request.clone())).await?)

@@ -18,6 +18,7 @@ pub(crate) mod holds;
 pub mod host_data;
 mod host_ports;
 pub mod images;
+mod kept_containers;
 pub mod kept_data;
 pub mod lineage;
 pub(crate) mod lost_volumes;

@@ -30,9 +30,9 @@ pub(crate) fn due_at(replica: &Replica, service: &ServiceSpec) -> Option<Timesta
         return None;
     }
 
-    // A database does not resume an import or a recovery that was cut off.
+    // A database fails its checks during an import or a recovery, which a restart would cut off.
     let has_data = service.is_stateful() || !replica.observed.volumes.is_empty();
-    if has_data && replica.restarts.total == 0 && replica.observed.was_never_healthy() {
+    if has_data && replica.state() == ReplicaState::Degraded {
         return None;
     }
 

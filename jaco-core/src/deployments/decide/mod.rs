@@ -7,6 +7,7 @@ pub mod deploy;
 pub(crate) mod failed_runs;
 pub(crate) mod files;
 pub(crate) mod image_updates;
+mod kept_containers;
 pub(crate) mod maintenance;
 pub(crate) mod one_offs;
 pub(crate) mod previews;

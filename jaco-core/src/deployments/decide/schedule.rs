@@ -1,9 +1,9 @@
 //! Executes the scheduler's steps. Stale steps are ignored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{deleted, one_offs, previews, usage};
+use super::{deleted, kept_containers, one_offs, previews, usage};
 use crate::access::decide::events::record;
 use crate::cluster::addresses::AddressKeeper;
 use crate::cluster::audit::EventType;
@@ -35,8 +35,12 @@ pub(crate) fn run_plan(state: &mut ClusterState, after: u64, steps: &[Step]) -> 
         deployment.is_none_or(|deployment| deployment.ground <= after)
     };
     let current: Vec<&Step> = steps.iter().filter(is_current).collect();
-    for step in current {
+    for step in &current {
         run(state, step);
+    }
+
+    for name in BTreeSet::from_iter(current.iter().filter_map(|step| step.deployment())) {
+        kept_containers::update(state, name);
     }
     Ok(Outcome::Done)
 }
@@ -128,7 +132,10 @@ fn run(state: &mut ClusterState, step: &Step) {
         Step::Forget {
             deployment,
             replica,
-        } => forget_replica(state, deployment, replica),
+        } => {
+            kept_containers::refresh(state, deployment, replica);
+            forget_replica(state, deployment, replica);
+        }
         Step::DrainTimeout { node } => {
             let result = update_node(state, node, |node| {
                 if let Some(drain) = &mut node.drain {
@@ -208,8 +215,17 @@ fn place(
         return None;
     }
     let wanted = wanted.clone();
+    let kept = kept_containers::next_on(state, deployment, service, node)
+        .filter(|kept| kept.spec_hash == wanted.spec_hash);
     let mut deployment = Arc::clone(deployment);
-    let (id, number, generation) = next_id(Arc::make_mut(&mut deployment), service, &wanted, node)?;
+    let changed = Arc::make_mut(&mut deployment);
+    let (id, number, generation) = match &kept {
+        Some(kept) => {
+            changed.kept_containers.remove(&kept.id);
+            (kept.id.clone(), kept.number, kept.generation + 1)
+        }
+        None => next_id(changed, service, &wanted, node)?,
+    };
     if deployment.replicas.contains_key(&id) {
         return None;
     }
@@ -219,12 +235,20 @@ fn place(
         service: service.clone(),
         node: node.clone(),
     };
-    let inherited = lineage::addresses(state, name, service, node);
+    let inherited = match &kept {
+        Some(kept) => kept.addresses.clone(),
+        None => lineage::addresses(state, name, service, node),
+    };
     // If another step took the free address that the plan saw, the next plan reports the shortage.
     let addresses = addresses::allocate(state, &keeper, networks, &inherited, &id).ok()?;
 
+    // A late report about the last run of a kept container must not pass for this one.
+    let mut observed = Observation {
+        generation: kept.map_or(0, |_| generation),
+        ..Observation::default()
+    };
+
     // The record of a job can be gone, as after a deletion, while the data has a later migration.
-    let mut observed = Observation::default();
     if deployment.spec().is_migration_job(service) && deployment.is_overtaken(service) {
         observed.generation = generation;
         observed.state = ReplicaState::Completed;

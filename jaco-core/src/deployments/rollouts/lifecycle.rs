@@ -50,6 +50,7 @@ pub(super) fn new(from: u64, now: Timestamp) -> Rollout {
         status: RolloutStatus::InProgress,
         started_at: now,
         restarts: false,
+        keeps_containers: false,
         is_rollback: false,
         silent_ports: BTreeSet::new(),
         was_running: false,
@@ -167,17 +168,11 @@ pub(crate) fn abort(deployment: &mut Deployment) -> Vec<(ServiceName, Rollout)> 
 /// Starts rollouts that replace the replicas of `services` even though they are unchanged. The
 /// current revision must be a fresh copy of the previous one.
 pub(crate) fn restart(deployment: &mut Deployment, services: &[ServiceName], now: Timestamp) {
-    let from = deployment.current;
     for service in services {
         let rollout = Rollout {
-            from,
-            status: RolloutStatus::InProgress,
-            started_at: now,
             restarts: true,
-            is_rollback: false,
             silent_ports: silent_ports(deployment, service),
-            was_running: false,
-            cause: None,
+            ..new(deployment.current, now)
         };
         deployment.rollouts.insert(service.clone(), rollout);
     }

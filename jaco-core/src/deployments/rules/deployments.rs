@@ -68,12 +68,8 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
         Command::Restart {
             deployment,
             service,
-        }
-        | Command::RestartInPlace(deployment, service)
-            if let Some(found) = find(deployment) =>
-        {
-            check_restartable(found, service.as_ref())
-        }
+            ..
+        } if let Some(found) = find(deployment) => check_restartable(found, service.as_ref()),
         Command::OneOff {
             deployment,
             service,

@@ -74,6 +74,7 @@ pub(crate) fn check_restart(
     let restart = Command::Restart {
         deployment: name.clone(),
         service: Some(service.clone()),
+        recreate: false,
     };
 
     deployments::check_restartable(state.deployment(name)?, Some(service))?;

@@ -52,7 +52,6 @@ fn check_deployment(
         Command::Restart { .. }
         | Command::Maintenance { .. }
         | Command::ShowSecrets { .. }
-        | Command::RestartInPlace(..)
         | Command::SteerSource(..) => Ok(()),
         Command::SteerUpdate(_, UpdateAction::Abort) => {
             check_host_access(state, &caller.rights, deployment)?;

@@ -23,6 +23,7 @@ pub mod container_user;
 pub mod data;
 pub mod early_check;
 pub mod gates;
+pub mod kept;
 pub mod labels;
 pub mod log_archive;
 pub mod paused_checks;

@@ -113,7 +113,8 @@ pub(super) fn plan<'a>(
         returning + place_missing(view, open, plan) + place_next_to_outdated(view, count, plan)
     } else {
         // Without data, a replacement that does not fit there can run anywhere.
-        let kept = place_next_to_outdated(view, open, plan);
+        let resumed = place_on_stopped(view, open, plan);
+        let kept = resumed + place_next_to_outdated(view, open - resumed, plan);
         kept + place_missing(view, open - kept, plan)
     };
 
@@ -172,6 +173,27 @@ fn relocate<'a>(
 
     plan.relocate(replica, view.spec, to);
     true
+}
+
+/// Places up to `count` replicas on the nodes that keep a stopped container for them, and returns
+/// their number. A service with data returns to those nodes anyway.
+fn place_on_stopped<'a>(
+    view: &ServiceView<'a>,
+    count: usize,
+    plan: &mut DeploymentPlan<'a, '_>,
+) -> usize {
+    let mut placed = 0;
+    for kept in plan.deployment.stopped_containers(view.name) {
+        let replica = &kept.replica;
+        if placed < count
+            && !view.is_away(plan.deployment, replica)
+            && reserve_in_place(view, replica, plan)
+        {
+            plan.place(view.name, view.spec, replica.node.clone());
+            placed += 1;
+        }
+    }
+    placed
 }
 
 /// Places up to `count` replacements on the nodes of the outdated replicas, whose volumes or
@@ -296,8 +318,8 @@ fn drop_removed_replicas<'a>(
 
         let is_member = plan.state.nodes.contains_key(&replica.node);
         let is_tied = view.is_tied(plan.deployment, replica);
-        let returns =
-            is_tied || view.is_replaced_in_place() && !view.is_away(plan.deployment, replica);
+        let prefers_node = view.is_replaced_in_place() || view.is_kept(replica);
+        let returns = is_tied || prefers_node && !view.is_away(plan.deployment, replica);
         if returning == missing && view.awaits_original() && view.is_original(replica) {
             continue;
         }

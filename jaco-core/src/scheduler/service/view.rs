@@ -190,6 +190,13 @@ impl<'a> ServiceView<'a> {
             .saturating_sub(usize::from(self.awaits_original()))
     }
 
+    /// Returns true if a replica's replacement can take over its container.
+    pub(super) fn is_kept(&self, replica: &Replica) -> bool {
+        let deployment = self.state.deployments.get(&replica.deployment);
+
+        deployment.is_some_and(|deployment| deployment.kept_containers.contains_key(&replica.id))
+    }
+
     /// Returns true if a replica and its replacement must stay on their node.
     pub(super) fn is_tied(&self, deployment: &Deployment, replica: &Replica) -> bool {
         self.keeps_data
@@ -296,10 +303,11 @@ impl<'a> ServiceView<'a> {
     }
 
     /// Returns the number of missing replicas, counting outdated ones as present. In a stop-first
-    /// update, or if it has data, a leaving replica holds its slot until its container is removed.
+    /// update, or if it has data or keeps its container, a leaving replica holds its slot.
     pub(super) fn missing(&self, have: usize) -> usize {
         let held = if self.update.starts_first() && !self.keeps_data {
-            0
+            let leaving = self.leaving.iter();
+            leaving.filter(|replica| self.is_kept(replica)).count()
         } else {
             self.leaving.len()
         };

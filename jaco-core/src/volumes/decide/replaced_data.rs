@@ -38,6 +38,12 @@ impl ReplacedVolumes<'_> {
 /// Handles a restore or a promotion. The services that need a lost migration stop until it has run.
 pub(super) fn after_transfer(state: &mut ClusterState, transfer: &Transfer) {
     let name = &transfer.deployment;
+    if let Some(deployment) = state.deployments.get_mut(name).map(Arc::make_mut) {
+        for volume in transfer.names() {
+            deployment.drop_kept_users(volume, |node| *node != transfer.to);
+        }
+    }
+
     let is_undo = update_data::restore_of(state, transfer).is_some();
     let Some(deployment) = state
         .deployments

@@ -47,24 +47,6 @@ pub(crate) fn rerun_job(state: &mut ClusterState, name: &DeploymentName, job: &S
     });
 }
 
-/// Carries out the restarts that this entry has begun with the existing containers. These count as
-/// placed now, so the rollout judges them instead of replacing them.
-pub(crate) fn keep_containers(state: &mut ClusterState, name: &DeploymentName) {
-    let now = state.clock;
-    let deployment = Arc::clone(&state.deployments[name]);
-    let is_chosen = |replica: &Replica| {
-        deployment
-            .rollouts
-            .get(&replica.service)
-            .is_some_and(|rollout| rollout.restarts && rollout.started_at == now)
-    };
-
-    restart(state, name, is_chosen);
-    for replica in current_replicas(&deployment).filter(|replica| is_chosen(replica)) {
-        change_replica(state, name, &replica.id, |replica| replica.placed_at = now);
-    }
-}
-
 /// Starts the containers of the chosen replicas again, with all their restarts available.
 fn restart(state: &mut ClusterState, name: &DeploymentName, is_chosen: impl Fn(&Replica) -> bool) {
     let Some(deployment) = state.deployments.get(name).cloned() else {

@@ -36,7 +36,7 @@ pub(crate) fn check(
             replicas: 0,
             ..
         } => using(service).or_else(|| stopped_with(deployment, service)),
-        Command::Restart { service, .. } | Command::RestartInPlace(_, service) => match service {
+        Command::Restart { service, .. } => match service {
             Some(service) => using(service),
             None => deployment.spec().services.keys().find_map(using),
         },

@@ -18,7 +18,7 @@ use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::node::containers::readiness::OPEN_PORT_PROBE_INTERVAL;
 use jaco_core::node::containers::report::{self, ReplicaActivity};
-use jaco_core::node::containers::{self, ContainerAction, DesiredReplica, restarts};
+use jaco_core::node::containers::{self, ContainerAction, DesiredReplica, kept, restarts};
 use jaco_core::node::health::intervals::{
     CONTAINERS_INTERVAL, ENGINE_RETRY_AFTER, RESYNC_INTERVAL,
 };
@@ -83,6 +83,9 @@ impl Reconciler for RuntimeLoop {
         tasks
             .restarted
             .update_best_effort(|record| record.retain(&observed));
+        let existing = observed.iter().map(|container| container.replica.clone());
+        let existing: BTreeSet<ReplicaId> = existing.collect();
+        observed.retain(|container| !kept::is_at_rest(state, &member.name, container));
 
         let is_recheck = self.open_ports_probed_at.elapsed() >= OPEN_PORT_PROBE_INTERVAL;
         if is_recheck {
@@ -92,9 +95,9 @@ impl Reconciler for RuntimeLoop {
         paused_checks::dispatch(tasks, &desired, &mut observed);
         probes::run(tasks, state, &desired, &observed, is_recheck).await;
         let detached = detached_sidecars(tasks, &desired, &observed).await;
-        dispatch(tasks, &desired, &observed, &busy, &detached);
+        dispatch(tasks, state, &desired, &observed, &busy, &detached);
         busy.extend(shared.local.lock().work.keys().cloned());
-        sweep_binds(tasks, &observed);
+        sweep_binds(tasks, existing);
         early_checks::dispatch(tasks, &desired, &observed);
         tasks.prefetch(&desired);
 
@@ -203,6 +206,7 @@ async fn detached_sidecars(
 /// listed.
 fn dispatch(
     tasks: &Arc<ReplicaTasks>,
+    state: &ClusterState,
     desired: &Arc<BTreeMap<ReplicaId, DesiredReplica>>,
     observed: &[ObservedContainer],
     busy: &BTreeSet<ReplicaId>,
@@ -244,6 +248,14 @@ fn dispatch(
             local
                 .work
                 .insert(replica.clone(), ReplicaActivity::Removing);
+            if kept::is_kept(state, &tasks.member.name, container) {
+                let task = Arc::clone(tasks).stop(replica.clone(), container.id.clone());
+                tasks
+                    .supervisor
+                    .spawn_task("container_removal", replica.as_str(), task);
+                continue;
+            }
+
             let unhealthy = desired.get(&replica).and_then(report::never_healthy);
             let task = Arc::clone(tasks).remove(replica.clone(), container.id.clone(), unhealthy);
             tasks
@@ -263,11 +275,7 @@ fn dispatch(
 }
 
 /// Spawns the task that removes the unused copies of relative binds, if that is due.
-fn sweep_binds(tasks: &ReplicaTasks, observed: &[ObservedContainer]) {
-    let containers = observed
-        .iter()
-        .map(|container| container.replica.clone())
-        .collect();
+fn sweep_binds(tasks: &ReplicaTasks, containers: BTreeSet<ReplicaId>) {
     if !tasks.volumes.binds.is_sweep_due(&containers) {
         return;
     }

@@ -136,6 +136,26 @@ impl ReplicaTasks {
         self.shared.wake.notify_one();
     }
 
+    /// Stops a container that is kept, and archives its log. Removes one that does not stop.
+    pub(super) async fn stop(self: Arc<Self>, replica: ReplicaId, container_id: String) {
+        tracing::info!(subsystem = "runtime", %replica, "stopping container");
+        match without_deadline(self.runtime.stop(&container_id)).await {
+            Ok(()) => {
+                if let Ok(stopped) = self.member.state().replica(&replica) {
+                    self.archiver.save_run(stopped, &container_id).await;
+                }
+            }
+            Err(RuntimeError::Refused(_)) => return self.remove(replica, container_id, None).await,
+            Err(error) => {
+                tracing::warn!(subsystem = "runtime", %replica, %error, "failed to stop container");
+                tokio::time::sleep(ENGINE_RETRY_AFTER).await;
+            }
+        }
+
+        self.shared.local.lock().work.remove(&replica);
+        self.shared.wake.notify_one();
+    }
+
     /// Starts a new container for a replica, or its `existing` one again, and records the result.
     pub(super) async fn start(
         self: Arc<Self>,

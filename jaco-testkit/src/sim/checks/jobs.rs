@@ -39,6 +39,7 @@ impl Jobs {
         if let Command::Restart {
             deployment,
             service: Some(service),
+            ..
         } = commit.proposal.command.plain()
         {
             self.restarted.insert((deployment.clone(), service.clone()));

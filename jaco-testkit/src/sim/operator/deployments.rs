@@ -52,6 +52,7 @@ impl Operator {
             5 => Command::Restart {
                 deployment,
                 service: None,
+                recreate: false,
             },
             6 => Command::Rollback {
                 deployment,

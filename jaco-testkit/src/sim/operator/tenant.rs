@@ -38,6 +38,7 @@ impl Operator {
             1 => Command::Restart {
                 deployment,
                 service: None,
+                recreate: true,
             },
             2 => Command::Rollback {
                 deployment,

@@ -137,7 +137,7 @@ export function restart(deployment, service) {
   const name = service ? `${deployment}/${service}` : deployment;
   ask({
     title: `Restart ${name}?`,
-    text: "Its replicas are replaced a few at a time, as in a rollout.",
+    text: "Its containers stop and start in turn, and keep their files.",
     verb: "Restart",
     change: () => ({ action: "restart", deployment, service }),
     done: `Restarting ${name}`,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::{deleted, releases};
+use super::{deleted, kept_containers, releases};
 use crate::access::Rights;
 use crate::access::decide::events::record;
 use crate::access::entry::EntryCaller;
@@ -220,6 +220,7 @@ pub(crate) fn restart(
     caller: &EntryCaller,
     name: &DeploymentName,
     service: Option<&ServiceName>,
+    recreate: bool,
 ) -> Applied {
     let revision = Arc::clone(live(state, name)?.revision());
     let spec = &revision.spec;
@@ -263,6 +264,14 @@ pub(crate) fn restart(
         retries::rerun_job(state, name, job);
     }
     rollouts::restart_dependents(state, name, job);
+
+    let deployment = Arc::make_mut(&mut state.deployments[name]);
+    for rollout in deployment.rollouts.values_mut() {
+        if rollout.restarts && rollout.started_at == now {
+            rollout.keeps_containers = !recreate;
+        }
+    }
+    kept_containers::update(state, name);
     Ok(applied)
 }
 
@@ -302,6 +311,7 @@ pub(crate) fn delete(
     changed.ground = state.index;
     let superseded = rollouts::abort(changed);
     state.deployments.insert(name.clone(), deployment);
+    kept_containers::update(state, name);
     rollouts::superseded(state, name, &superseded);
     addresses::release_kept(state, name);
     release_unused_subnets(state, name);
@@ -354,6 +364,7 @@ pub(crate) fn create_revision(
                 maintenance: None,
                 failed_runs: Vec::new(),
                 replicas: OrdMap::new(),
+                kept_containers: OrdMap::new(),
             })
         },
         Arc::clone,
@@ -406,6 +417,7 @@ pub(crate) fn create_revision(
     prune_revisions(state, name);
     rollouts::settle_jobs(Arc::make_mut(&mut state.deployments[name]));
     replaced_data::after_revision(state, name, previous.as_deref());
+    kept_containers::update(state, name);
 
     for network in spec.networks.keys() {
         let scope = Scope::new(name, network);

@@ -146,7 +146,7 @@ impl UserSession<'_> {
     }
 
     async fn restart(&self, service: Option<ServiceName>) -> StepResult<AppliedRevision> {
-        self.call(|api, caller| async move { api.restart(&caller, &shop(), service).await })
+        self.call(|api, caller| async move { api.restart(&caller, &shop(), service, false).await })
             .await
     }
 

@@ -84,7 +84,7 @@ impl RehearsalCopy for StoryCopy<'_> {
     async fn restart(&self) -> StepResult<AppliedRevision> {
         let name = self.name.clone();
         self.session
-            .call(|api, caller| async move { api.restart(&caller, &name, None).await })
+            .call(|api, caller| async move { api.restart(&caller, &name, None, true).await })
             .await
     }
 
