@@ -38,7 +38,7 @@ pub(crate) struct ReleaseRecord {
     /// The same, without the releases that differ from this one only in variables.
     pub(crate) earlier_code: Option<u64>,
     pub(crate) entry: ReleaseEntry,
-    /// The outcome of the release, as of the time at which this revision was replaced.
+    /// The outcome of the release, up to the time at which this revision was replaced.
     pub(crate) outcome: ReleaseOutcome,
     pub(crate) sizes: ServiceSizes,
     /// The services whose migrations must not run, because the data has had later ones.

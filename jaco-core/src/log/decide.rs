@@ -4,7 +4,8 @@
 //! 1. It advances the index and the clock. Only a `Lead` command can set the clock back.
 //! 2. It authorizes the author.
 //! 3. If the command repeats a completed write, it returns the stored outcome.
-//! 4. It checks the rules that span commands, and runs the command's handler.
+//! 4. It records the releases that have served by now, checks the rules that span commands, and
+//!    runs the command's handler.
 //! 5. If that succeeds, it completes the audit events and replaces the state by the copy.
 //!
 //! A handler can therefore return an error halfway through its changes, without undoing them.
@@ -31,7 +32,6 @@
 //! | 41 | `Schedule`, planned at 40 | rejected as stale: it might use that node |
 //! | 42 | `Schedule`, planned at 41 | the replicas are placed |
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::completed_writes;
@@ -90,6 +90,7 @@ pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
         return Ok(written.outcome.clone());
     }
 
+    releases::record_served(&mut next);
     rules::check(&next, &caller, command)?;
     let outcome = run(&mut next, &caller, command)?;
 
@@ -444,13 +445,6 @@ fn is_state_change(before: &Observation, after: &Observation) -> bool {
 /// Stores a node's observations. Observations of replicas on other nodes are ignored.
 fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed]) -> Applied {
     failed_runs::record(state, node, observations);
-    // Record healthy revisions first, because these observations may report failures.
-    let named: BTreeSet<_> = observations.iter().map(|seen| &seen.deployment).collect();
-    for name in named {
-        if let Some(deployment) = state.deployments.get_mut(name) {
-            lifecycle::record_healthy_revision(Arc::make_mut(deployment), Some(state.clock));
-        }
-    }
     for seen in observations {
         let Some(deployment) = state.deployments.get(&seen.deployment) else {
             continue;

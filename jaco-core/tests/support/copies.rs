@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::node::NodeReport;
+use jaco_core::cluster::volume_copies::TransferStage;
 use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyFinding, CopyStep, SnapshotStore, StandbyCopy, Transfer, VolumeSnapshot,
 };
@@ -12,6 +13,7 @@ use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::cluster::{Applied, Command};
 use jaco_core::id::NodeName;
 use jaco_core::volumes::tasks::{CopyWork, due};
+use jaco_core::volumes::transfers::plan_move;
 use jaco_core::volumes::view::volume_copies::status;
 use jaco_core::volumes::{OwnedVolume, Wanted};
 use jaco_testkit::builders::{Cluster, capacity, node_report};
@@ -116,9 +118,22 @@ pub fn transfer(cluster: &Cluster) -> Option<(u64, Transfer)> {
     Some((*id, transfer.clone()))
 }
 
-/// Reports success for every stage of the running transfer.
+pub fn begin_move(cluster: &mut Cluster, key: &str) {
+    let step = plan_move(&cluster.state, &wanted(key)).unwrap();
+    cluster.must(Command::VolumeCopies(step));
+}
+
+/// Reports success for every stage of the running transfer, and lets the cluster settle.
 pub fn complete(cluster: &mut Cluster) {
-    while let Some((id, transfer)) = transfer(cluster) {
+    succeed_until(cluster, None);
+    cluster.settle();
+}
+
+/// Reports success for the stages of the running transfer that precede `stage`, or for all.
+pub fn succeed_until(cluster: &mut Cluster, stage: Option<TransferStage>) {
+    while let Some((id, transfer)) = transfer(cluster)
+        && Some(transfer.stage) != stage
+    {
         let event = CopyEvent::StageEnded {
             transfer: id,
             stage: transfer.stage,
@@ -126,7 +141,6 @@ pub fn complete(cluster: &mut Cluster) {
         };
         report(cluster, transfer.actor().unwrap(), event).unwrap();
     }
-    cluster.settle();
 }
 
 /// Removes `node`, and adopts `shop/db` on another node, which it returns.

@@ -22,3 +22,4 @@ mod transfers_props;
 mod undo;
 mod unnamed;
 mod volumes_props;
+mod way_back;

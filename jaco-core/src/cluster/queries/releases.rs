@@ -199,10 +199,13 @@ impl Deployment {
     pub(crate) fn is_settled(&self) -> bool {
         self.revision().was_accepted()
             && !self.rollouts.keys().any(|name| self.has_open_rollout(name))
-            && self
-                .spec()
-                .migration_jobs()
-                .all(|name| self.completed_job(name).is_some())
+            && self.has_completed_migration_jobs()
+    }
+
+    pub(crate) fn has_completed_migration_jobs(&self) -> bool {
+        let mut jobs = self.spec().migration_jobs();
+
+        jobs.all(|name| self.completed_job(name).is_some())
     }
 
     /// Returns the number of replicas that the files of the current release ask for.

@@ -9,13 +9,50 @@ use crate::cluster::queries::kept_data::keeps_data;
 use crate::cluster::releases::{ReleaseEntry, ReleaseOutcome, ServiceSizes};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
+use crate::deployments::rollouts::lifecycle;
 use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
 use crate::time::Timestamp;
 
-/// Records whether the current revision has served, before another takes its place.
+/// Records the revisions that have run for their `monitor` time by now.
+///
+/// A quiet deployment causes no entry, and any entry may stop its replicas. So this precedes every
+/// command.
+pub(crate) fn record_served(state: &mut ClusterState) {
+    let now = state.clock;
+
+    for (name, deployment) in &state.deployments.clone() {
+        if lifecycle::becomes_healthy(deployment, Some(now)) {
+            Arc::make_mut(&mut state.deployments[name]).ran_whole = Some(deployment.current);
+        }
+        if !deployment.release().has_served() && has_served_by(&state.deployments[name], now) {
+            Arc::make_mut(&mut state.deployments[name])
+                .change_release(deployment.current, |record| {
+                    record.outcome = ReleaseOutcome::Served;
+                });
+        }
+    }
+}
+
+/// Returns true if the current revision serves, and not just between two crashes.
+fn has_served_by(deployment: &Deployment, now: Timestamp) -> bool {
+    let has_lasted = |name: &ServiceName| {
+        deployment.replicas_of(name).any(|replica| {
+            let monitor = deployment.service_of(replica).map(|own| own.update.monitor);
+            replica.is_serving() && monitor.is_some_and(|monitor| replica.seen_at + monitor <= now)
+        })
+    };
+    let mut routes = deployment.spec().routes.iter();
+
+    !deployment.deleting
+        && deployment.is_serving_release()
+        && routes.all(|route| has_lasted(&route.service))
+}
+
+/// Judges the current revision for the last time, before another takes its place. That may be
+/// before the end of its `monitor` time.
 pub(super) fn conclude(deployment: &mut Deployment) {
     let current = deployment.current;
 
@@ -36,10 +73,11 @@ pub(super) fn conclude(deployment: &mut Deployment) {
 
     let is_healthy = deployment.ran_whole == Some(current);
     let has_served = deployment.is_serving_release();
+    let has_its_jobs = deployment.has_completed_migration_jobs();
     deployment.change_release(current, |record| {
         if has_served {
             record.outcome = ReleaseOutcome::Served;
-            record.lacks_jobs = false;
+            record.lacks_jobs &= !has_its_jobs;
         }
         if is_healthy {
             record.upgraded.clear();

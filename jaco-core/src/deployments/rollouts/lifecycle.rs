@@ -98,18 +98,21 @@ pub(crate) fn resume_updates(
 }
 
 /// Records the current revision as healthy if all its replicas run and no rollout is open.
+pub(crate) fn record_healthy_revision(deployment: &mut Deployment) {
+    if becomes_healthy(deployment, None) {
+        deployment.ran_whole = Some(deployment.current);
+    }
+}
+
+/// Returns true if the current revision is healthy, and not yet recorded as such.
 ///
 /// If `at` is set, the replicas must have run for `monitor` by then, because a replica in a crash
 /// loop also runs at times.
-pub(crate) fn record_healthy_revision(deployment: &mut Deployment, at: Option<Timestamp>) {
+pub(crate) fn becomes_healthy(deployment: &Deployment, at: Option<Timestamp>) -> bool {
     // A deletion has aborted the rollouts, so a single canary would pass for a complete update.
-    if deployment.deleting {
-        return;
-    }
-
-    if deployment.ran_whole != Some(deployment.current) && is_fully_running(deployment, at) {
-        deployment.ran_whole = Some(deployment.current);
-    }
+    !deployment.deleting
+        && deployment.ran_whole != Some(deployment.current)
+        && is_fully_running(deployment, at)
 }
 
 fn is_fully_running(deployment: &Deployment, at: Option<Timestamp>) -> bool {
@@ -117,7 +120,7 @@ fn is_fully_running(deployment: &Deployment, at: Option<Timestamp>) -> bool {
         return false;
     }
     let services = &deployment.spec().services;
-    // This runs for every node report, so return early once too many replicas are down.
+    // This runs for every entry, so return early once too many replicas are down.
     let counted = services
         .values()
         .filter(|it| it.placement != Placement::Global);
@@ -325,7 +328,7 @@ pub(crate) fn end(
     }
 
     if let Some(deployment) = state.deployments.get_mut(name) {
-        record_healthy_revision(Arc::make_mut(deployment), None);
+        record_healthy_revision(Arc::make_mut(deployment));
     }
     let event = match status {
         RolloutStatus::Completed | RolloutStatus::RolledBack => EventType::RolloutCompleted,

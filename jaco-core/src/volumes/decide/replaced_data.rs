@@ -179,6 +179,8 @@ fn migrate_again(
 
     let followers = spec.followers(&owners);
     deployment.change_release(current, |record| {
+        // An update may replace the jobs before they have run again.
+        record.lacks_jobs |= !jobs.is_empty();
         record
             .overtaken
             .retain(|service| !owners.contains(service) && !jobs.contains(service));

@@ -303,7 +303,7 @@ pub(crate) fn delete(
     let mut deployment = Arc::clone(live(state, name)?);
     let changed = Arc::make_mut(&mut deployment);
     if name.is_ordinary() {
-        rollouts::record_healthy_revision(changed, None);
+        rollouts::record_healthy_revision(changed);
         releases::conclude(changed);
     }
 
@@ -371,7 +371,7 @@ pub(crate) fn create_revision(
     );
     let changed = Arc::make_mut(&mut deployment);
     if changed.current > 0 {
-        rollouts::record_healthy_revision(changed, None);
+        rollouts::record_healthy_revision(changed);
         releases::conclude(changed);
     }
 
