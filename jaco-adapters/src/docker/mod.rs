@@ -69,8 +69,8 @@ use jaco_core::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::node::health::usage::Counters;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{
-    Archive, ContainerRequest, Disk, EngineVolume, ExportedImage, ImageEvents, LastRead,
-    ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,
+    Archive, ContainerRequest, Disk, EngineVolume, ExportedImage, ForeignMount, ImageEvents,
+    LastRead, ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,
 };
 use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeError};
 use parking_lot::Mutex;
@@ -182,6 +182,10 @@ impl ContainerRuntime for DockerRuntime {
 
     async fn disk(&self) -> Result<Disk, RuntimeError> {
         images::disk(self.engine()).await
+    }
+
+    async fn foreign_mounts(&self) -> Result<Vec<ForeignMount>, RuntimeError> {
+        Ok(roles::foreign_mounts(self.engine()).await?)
     }
 
     async fn is_on_nftables(&self) -> Result<bool, RuntimeError> {

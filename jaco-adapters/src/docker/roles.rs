@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use bollard::models::{ContainerInspectResponse, ContainerSummary};
 use bollard::query_parameters::ListContainersOptionsBuilder;
 use jaco_core::node::containers::labels::ContainerRole;
+use jaco_core::ports::container_runtime::ForeignMount;
 
 use super::engine::{DockerEngine, SHORT_TIMEOUT};
 use super::error::DockerFailure;
@@ -37,6 +38,36 @@ pub(super) async fn list(
         })
     });
     Ok(listed)
+}
+
+/// Lists the writable mounts of the running containers that have no role.
+pub(super) async fn foreign_mounts(
+    engine: &DockerEngine,
+) -> Result<Vec<ForeignMount>, DockerFailure> {
+    let docker = engine.client().await?.docker;
+    let listing = docker.list_containers(Some(ListContainersOptionsBuilder::new().build()));
+
+    let mut found = Vec::new();
+    for container in engine.within(SHORT_TIMEOUT, listing).await? {
+        // The other names are those of links, such as `/web/db`.
+        let names = container.names.iter().flatten();
+        let Some(name) = names.min_by_key(|name| name.matches('/').count()) else {
+            continue;
+        };
+        if role_of(name, container.image.as_deref(), container.labels.as_ref()).is_some() {
+            continue;
+        }
+
+        let mounts = container.mounts.into_iter().flatten();
+        for mount in mounts.filter(|mount| mount.rw == Some(true)) {
+            let source = mount.name.filter(|name| !name.is_empty()).or(mount.source);
+            found.extend(source.map(|source| ForeignMount {
+                container: name.trim_start_matches('/').to_owned(),
+                source,
+            }));
+        }
+    }
+    Ok(found)
 }
 
 pub(super) fn is_replica(container: &ContainerInspectResponse) -> bool {

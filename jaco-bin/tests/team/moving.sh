@@ -40,6 +40,11 @@ END
     prints 'rows.*picture' inside 'cat /var/lib/mysql/table; head -c 7 /uploads/file'
     prints '^no$' docker inspect --format '{{.HostConfig.RestartPolicy.Name}}' shop-db-1_compose
 
+    docker start shop-db-1_compose
+    eventually prints 'old stack of shop.*shop-db-1_compose' jaco status
+    docker stop shop-db-1_compose
+    eventually omits 'old stack' jaco status
+
     fails 'db is a database' jaco scale shop/db=2 --yes
     jaco restart --recreate --wait
     prints shop-db-2 docker ps

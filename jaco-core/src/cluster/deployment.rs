@@ -15,7 +15,7 @@ use super::rollout::Rollout;
 use super::rows::rows;
 use super::update::UpdateRecord;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName};
+use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
 use crate::manifest::Bundle;
 use crate::manifest::host_access::Granted;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
@@ -83,6 +83,9 @@ pub struct Deployment {
     /// The most recently failed containers, with their last log lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_runs: Vec<Arc<FailedRun>>,
+    /// The containers outside JACO that can write to the originals of its data, by node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) old_writers: BTreeMap<NodeName, BTreeSet<String>>,
     /// All replicas, including those that are draining or stopping.
     pub replicas: OrdMap<ReplicaId, Arc<Replica>>,
     /// The containers that `jaco stop` or `jaco restart` keeps for the next replicas.
@@ -141,7 +144,8 @@ rows!(Deployment {
         scheduled,
         ground,
         maintenance,
-        failed_runs
+        failed_runs,
+        old_writers
     ],
     tables: [one_offs, kept_containers],
     nested: [revisions, replicas],

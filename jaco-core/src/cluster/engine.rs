@@ -240,3 +240,12 @@ pub struct VolumeCheck {
     /// The paths at which the volume is mounted, each with the subpath that is mounted there.
     pub mounts: Vec<(String, Option<String>)>,
 }
+
+/// A writable mount of a running container that JACO has not created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForeignMount {
+    /// The name of the container.
+    pub container: String,
+    /// The name of a Docker volume, or a path of the host.
+    pub source: String,
+}

@@ -179,6 +179,7 @@ pub enum ProblemKind {
     ImageUnprotected,
     StoreConflict,
     StateInconsistent,
+    OldStackRuns,
 }
 
 impl ProblemKind {

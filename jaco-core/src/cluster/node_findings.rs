@@ -13,6 +13,9 @@ use crate::time::Timestamp;
 /// The reason why each image is missing, by its deployment and its name.
 pub type LackingImages = BTreeMap<DeploymentName, BTreeMap<String, String>>;
 
+/// The containers that can write to the originals of each deployment's data.
+pub type OldWriters = BTreeMap<DeploymentName, BTreeSet<String>>;
+
 /// A fact that a member reports about itself or its work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -31,6 +34,8 @@ pub enum NodeFinding {
     Listens(BTreeSet<(u16, Protocol)>),
     /// It cannot write to its data directory. Its next report withdraws this.
     DiskFull,
+    /// These containers of its host can write to data that has moved in.
+    OldWriters(OldWriters),
 }
 
 /// A saved state that contradicts the cluster's own.

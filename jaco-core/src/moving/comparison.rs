@@ -64,6 +64,7 @@ impl<'a> Comparison<'a> {
                 differences.extend(opened_port(container, spec, service));
                 this.obstacles.extend(failing_check(container));
                 this.check_neighbours(container, service);
+                this.notices.extend(routed_nginx(container, spec));
                 if is_running && !container.is_running && !service.may_complete() {
                     this.notices.insert(Notice::StoppedServiceStarts {
                         service: container.service.to_string(),
@@ -292,6 +293,19 @@ impl<'a> Comparison<'a> {
             }
         }
     }
+}
+
+/// Returns the notice for an nginx whose clients become the ingress. An image that is built from
+/// the official one has another name, but inherits its variable.
+fn routed_nginx(container: &ComposeContainer, spec: &DeploymentSpec) -> Option<Notice> {
+    let is_nginx = container.image.contains("nginx")
+        || container.image_environment.contains_key("NGINX_VERSION");
+    let mut routes = spec.routes.iter();
+    let is_routed = routes.any(|route| route.service.as_str() == container.service);
+
+    (is_nginx && is_routed).then(|| Notice::NginxBehindIngress {
+        service: container.service.clone(),
+    })
 }
 
 /// Describes a container that seems to be of this project, from before its folder was renamed.

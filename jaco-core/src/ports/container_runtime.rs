@@ -18,7 +18,7 @@ use crate::secret::Secret;
 
 pub use crate::cluster::engine::{
     ContainerNetwork, ContainerRequest, ContainerStatus, Disk, Endpoint, EngineVolume,
-    HealthStatus, ObservedContainer, PullProgress, RuntimeError,
+    ForeignMount, HealthStatus, ObservedContainer, PullProgress, RuntimeError,
 };
 
 /// Starts, lists and removes containers. Ignores containers without the cluster's label. All calls
@@ -30,6 +30,11 @@ pub trait ContainerRuntime: Send + Sync + 'static {
 
     /// Lists the cluster's containers on this node, in any state.
     async fn observe(&self, cluster: &ClusterId) -> Result<Vec<ObservedContainer>, RuntimeError>;
+
+    /// Lists the writable mounts of the running containers that JACO has not created.
+    async fn foreign_mounts(&self) -> Result<Vec<ForeignMount>, RuntimeError> {
+        Ok(Vec::new())
+    }
 
     /// Returns true if the engine has the image.
     async fn has_image(&self, image: &str) -> Result<bool, RuntimeError>;

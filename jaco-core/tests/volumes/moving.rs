@@ -19,8 +19,11 @@ use jaco_core::moving::leftovers::second_writers;
 use jaco_core::moving::outbound;
 use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
 use jaco_core::node::containers::unnamed_volumes::{self, UnnamedVolumes};
+use jaco_core::node::health::old_writers;
 use jaco_core::notice::Notice;
+use jaco_core::ports::container_runtime::ForeignMount;
 use jaco_core::status::overview;
+use jaco_core::status::verdict::verdict;
 use jaco_core::volumes::bind_layout::arrange;
 use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
 use jaco_testkit::builders::Cluster;
@@ -340,6 +343,56 @@ fn old_container_on_the_same_path_is_a_second_writer() {
         new.deployment = Some("shop".to_owned());
 
         assert_eq!(second_writers(&[old, new]).len(), expected);
+    }
+}
+
+#[test]
+fn writer_of_an_original_is_reported_while_it_runs() {
+    let mut old = stack([container("app", "my-db")]);
+    old.volumes.insert("db".to_owned(), "my-db".to_owned());
+    let mut cluster = Cluster::of(3);
+    deploy(&mut cluster, NAMED, &plan(NAMED, &old).unwrap());
+
+    for (source, is_reported) in [("my-db", true), ("my-db-2", false)] {
+        let mounts = [ForeignMount {
+            container: "old-app".to_owned(),
+            source: source.to_owned(),
+        }];
+        let finding =
+            |cluster: &Cluster| old_writers::finding(&cluster.state, &"n2".into(), &mounts);
+        cluster.must(Command::ReportOfNode(
+            "n2".into(),
+            finding(&cluster).unwrap(),
+        ));
+        assert_eq!(finding(&cluster), None);
+
+        let verdict = verdict(&cluster.state, &cluster.state.deployments["shop"]);
+        let mut conditions = verdict.conditions.iter();
+        let is_named = conditions.any(|condition| condition.message.contains("old-app"));
+        assert_eq!(is_named, is_reported);
+    }
+}
+
+#[test]
+fn routed_nginx_is_notified_of_the_forwarded_headers() {
+    let mut old = container("app", "/srv/shop");
+    old.mounts.clear();
+    old.image_environment = [("NGINX_VERSION".to_owned(), "1".to_owned())].into();
+    old.environment = old.image_environment.clone();
+    let nodes = cluster::nodes(&Cluster::of(3).state);
+
+    for (routes, count) in [
+        ("routes: [{domain: a.test, service: app, port: 80}]", 1),
+        ("", 0),
+    ] {
+        let resolved =
+            Project::default().resolve(&format!("{JACO}{routes}"), "services: {app: {image: app}}");
+        let files = (&resolved.bundle.unwrap(), &resolved.spec.unwrap());
+        let old = stack([old.clone()]);
+
+        let plan = inbound::plan(files, &old, &nodes, &VolumeList::default(), true).unwrap();
+        let notices = texts(&plan.notices).join("\n");
+        assert_eq!(notices.matches("$http_x_real_ip").count(), count);
     }
 }
 

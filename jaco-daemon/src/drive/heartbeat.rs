@@ -16,6 +16,7 @@ use jaco_core::node::health::host::{self, HostLimits};
 use jaco_core::node::health::intervals::{
     FIRST_REPORT_INTERVAL, HOST_INTERVAL, LISTENERS_INTERVAL, REPORT_INTERVAL,
 };
+use jaco_core::node::health::old_writers;
 use jaco_core::ports::{ContainerRuntime, IngressProxy};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -68,7 +69,8 @@ impl Reconciler for HeartbeatLoop {
         let asked_at = Instant::now();
         let answer = self.runtime.describe().await.ok();
         let took = asked_at.elapsed();
-        self.survey_host(answer.is_some()).await;
+        let is_engine_up = answer.is_some();
+        self.survey_host(is_engine_up).await;
 
         let state = self.member.state();
         let known = state.nodes.get(&self.member.name);
@@ -108,7 +110,14 @@ impl Reconciler for HeartbeatLoop {
             member.write(Command::NodeReport { node, report }).await;
         }
 
-        self.report_listeners().await;
+        let listed_at = self.host.listed_at;
+        if listed_at.is_none_or(|at| at.elapsed() >= LISTENERS_INTERVAL) {
+            self.host.listed_at = Some(Instant::now());
+            self.report_listeners().await;
+            if is_engine_up {
+                self.report_old_writers().await;
+            }
+        }
 
         Ok(if known.is_some() {
             REPORT_INTERVAL
@@ -124,17 +133,21 @@ pub(super) struct HostSurvey {
     addresses: BTreeSet<IpAddr>,
     problems: BTreeMap<String, HostProblem>,
     checked_at: Option<Instant>,
-    ports_listed_at: Option<Instant>,
+    listed_at: Option<Instant>,
 }
 
 impl HeartbeatLoop {
-    async fn report_listeners(&mut self) {
-        let listed_at = self.host.ports_listed_at;
-        if listed_at.is_some_and(|at| at.elapsed() < LISTENERS_INTERVAL) {
-            return;
+    async fn report_old_writers(&mut self) {
+        let member = &self.member;
+        if old_writers::is_watched(&member.state())
+            && let Ok(mounts) = self.runtime.foreign_mounts().await
+            && let Some(finding) = old_writers::finding(&member.state(), &member.name, &mounts)
+        {
+            member.report(finding).await;
         }
-        self.host.ports_listed_at = Some(Instant::now());
+    }
 
+    async fn report_listeners(&mut self) {
         let open = match self.facts.listening_ports().await {
             Ok(open) => open,
             Err(error) => {

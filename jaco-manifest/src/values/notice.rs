@@ -220,6 +220,12 @@ pub enum Notice {
     },
     #[display("the proxy {service} is stopped, and does not move in")]
     ProxyStays { service: String },
+    #[display(
+        "{service} now gets its requests from JACO's ingress; to pass on the client's address and \
+         scheme, replace $remote_addr with $http_x_real_ip, and $scheme with \
+         $http_x_forwarded_proto, in its `proxy_set_header` lines"
+    )]
+    NginxBehindIngress { service: String },
 
     // A flag, a key or the command itself has asked for this.
     #[display("{loss}")]

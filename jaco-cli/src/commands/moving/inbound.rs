@@ -162,7 +162,10 @@ impl<'a> StackMove<'a> {
         };
 
         if outcome.is_ok() {
-            printer.note("The original data is unchanged, and gets no further writes.");
+            printer.note(
+                "The original data is unchanged. Scripts and cron jobs that call `docker compose` \
+                 or `docker exec` would still use it: change them to `jaco run` or `jaco exec`.",
+            );
             self.journal.remove()?;
         } else if let Err(failure) = self.undo().await {
             printer.notice(&Notice::MoveNotUndone {

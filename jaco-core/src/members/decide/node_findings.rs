@@ -1,12 +1,13 @@
 //! Applies what members report about their address, their ports, their images and the store.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::images::ImageGaps;
-use crate::cluster::node_findings::{LackingImages, NodeFinding, StoreConflict};
+use crate::cluster::node_findings::{LackingImages, NodeFinding, OldWriters, StoreConflict};
 use crate::cluster::occupied_ports::OccupiedPorts;
 use crate::cluster::queries::images::reported_lacking;
 use crate::cluster::state::ClusterState;
@@ -26,6 +27,7 @@ pub(crate) fn apply(state: &mut ClusterState, node: &NodeName, finding: NodeFind
             crate::network::decide::floating::apply(state, node, address, step);
         }
         NodeFinding::LacksImages(lacking) => record_gaps(state, node, lacking),
+        NodeFinding::OldWriters(found) => record_old_writers(state, node, &found),
         NodeFinding::Listens(open) => {
             let mut occupied = OccupiedPorts::of(state);
             occupied.update(node, &open, state.clock);
@@ -93,6 +95,16 @@ fn record_gaps(state: &mut ClusterState, node: &NodeName, mut lacking: LackingIm
             state.image_gaps.remove(&name);
         } else {
             state.image_gaps.insert(name.clone(), ImageGaps(gaps));
+        }
+    }
+}
+
+fn record_old_writers(state: &mut ClusterState, node: &NodeName, found: &OldWriters) {
+    for (name, deployment) in &state.deployments.clone() {
+        if deployment.old_writers.get(node) != found.get(name) {
+            let writers = &mut Arc::make_mut(&mut state.deployments[name]).old_writers;
+            writers.remove(node);
+            writers.extend(found.get(name).map(|names| (node.clone(), names.clone())));
         }
     }
 }

@@ -19,7 +19,7 @@ pub const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 pub const FIRST_REPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval at which a node checks the limits of its host.
 pub const HOST_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval at which a node lists the ports on which its host listens.
+/// Interval at which a node lists the ports and the containers of other programs.
 pub const LISTENERS_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval between container listings, since Docker sends several events per container.
 pub const CONTAINERS_INTERVAL: Duration = Duration::from_millis(100);

@@ -17,5 +17,6 @@ mod counters;
 pub mod engine_watch;
 pub mod host;
 pub mod intervals;
+pub mod old_writers;
 pub mod supervision;
 pub mod usage;

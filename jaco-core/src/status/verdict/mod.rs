@@ -8,6 +8,7 @@
 //! | `failing` | crash loops and failed runs, which can hide behind a complete change |
 //! | `data` | backups and standby copies |
 //! | `copies` | the stops, pauses and waits for a copy |
+//! | `old_writers` | a stack of docker compose that runs again after it has moved in |
 //! | `unreached` | the unreachable nodes that have missed a stop or a closed address |
 //! | `probation` | none: it returns the time for which a complete change must last |
 //! | `incidents` | none: it assigns a topic to trouble, unless that is reported already |
@@ -31,6 +32,7 @@ mod data;
 mod failing;
 mod incidents;
 pub(crate) mod model;
+mod old_writers;
 mod ports;
 mod probation;
 mod replicas;
@@ -57,6 +59,7 @@ pub fn verdict(state: &ClusterState, deployment: &Deployment) -> Verdict {
         conditions.extend(failing::conditions(state, deployment));
         conditions.extend(data::conditions(state, deployment));
         conditions.extend(copies::pauses(state, deployment));
+        conditions.extend(old_writers::conditions(state, deployment));
         conditions.extend(unreached::condition(state, deployment));
         conditions.extend(of_automation(state, deployment));
         conditions.extend(serving::conditions(state, deployment, &conditions));

@@ -363,6 +363,7 @@ pub(crate) fn create_revision(
                 ground: 0,
                 maintenance: None,
                 failed_runs: Vec::new(),
+                old_writers: BTreeMap::new(),
                 replicas: OrdMap::new(),
                 kept_containers: OrdMap::new(),
             })
