@@ -143,6 +143,7 @@ fn notes(row: &CopyRow) -> Vec<String> {
 fn progress(transfer: &TransferRow) -> String {
     let stage = match (&transfer.error, transfer.stage) {
         (Some(error), _) => return format!("{} is failing: {error}", transfer.kind.as_str()),
+        (None, _) if let Some(work) = &transfer.awaits => &format!("waiting for {work} to end"),
         (None, TransferStage::Sending) => "copying while the service runs",
         (None, TransferStage::Loading) => "unpacking and verifying while the service runs",
         (None, TransferStage::Stopping) => "stopping the service and saving its last changes",

@@ -41,6 +41,16 @@ pub struct Maintenance {
     pub hold: Option<Duration>,
 }
 
+/// The wait of a deployment's requests during a volume move.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MoveHold {
+    /// The services that answered before the move, and must do so again.
+    pub(crate) services: BTreeSet<ServiceName>,
+    pub(crate) since: Timestamp,
+    /// The time at which it ends anyway, once the move is over.
+    pub(crate) until: Option<Timestamp>,
+}
+
 /// The replicated state of a deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
@@ -80,6 +90,9 @@ pub struct Deployment {
     /// Set while the routes are closed by `jaco maintenance on`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<Maintenance>,
+    /// Set while requests wait for the services that a volume move has interrupted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) move_hold: Option<MoveHold>,
     /// The most recently failed containers, with their last log lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_runs: Vec<Arc<FailedRun>>,
@@ -144,6 +157,7 @@ rows!(Deployment {
         scheduled,
         ground,
         maintenance,
+        move_hold,
         failed_runs,
         old_writers
     ],

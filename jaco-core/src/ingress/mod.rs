@@ -28,11 +28,9 @@ use self::versions::RouteVersions;
 use crate::cluster::certs::{Challenge, Issued};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::{TransferKind, TransferStage};
 use crate::id::{
     ANY_DOMAIN, DeploymentName, Domain, NodeName, ServiceName, find_by_host, is_address, is_domain,
 };
-use crate::manifest::managed_volumes::of_service;
 use crate::manifest::openings::Opening;
 use crate::manifest::route_rules::{ForwardAuth, RouteRules, covers};
 use crate::manifest::spec::{Content, Protocol, RouteSpec};
@@ -434,9 +432,8 @@ fn add_routes(
             outgoing::without_unexposed(deployment, &route.service, Opening::Route(route), all)
         };
         let mut serving = exposed(upstreams.behind(frontend, backend));
-        let awaits_replica = serving.is_empty()
-            && (is_being_replaced(deployment, &route.service)
-                || is_being_moved(state, deployment, &route.service));
+        let awaits_replica = deployment.move_hold.is_some()
+            || serving.is_empty() && is_being_replaced(deployment, &route.service);
         if serving.is_empty() && !awaits_replica && route.rules.canary.is_none() {
             serving = exposed(upstreams.on_silent_nodes(frontend, backend));
         }
@@ -486,41 +483,6 @@ fn is_being_replaced(deployment: &Deployment, name: &ServiceName) -> bool {
 
     deployment.is_rolling_out(name)
         || is_wanted && has_run && deployment.replicas_of(name).any(is_in_transit)
-}
-
-/// Returns true if a move of its volumes has stopped a service, and it has yet to start on the new
-/// node. The end of the transfer removes the replicas, so for an instant there is none.
-fn is_being_moved(state: &ClusterState, deployment: &Deployment, name: &ServiceName) -> bool {
-    let spec = deployment.spec();
-    let Some(service) = spec
-        .services
-        .get(name)
-        .filter(|service| service.replicas > 0)
-    else {
-        return false;
-    };
-    let copies = &state.volume_copies;
-
-    let is_starting = deployment.replicas_of(name).all(|replica| {
-        use ReplicaState::{Pending, Pulling, Starting};
-        matches!(replica.state(), Pending | Pulling | Starting) && replica.restarts.total == 0
-    });
-
-    of_service(spec, service).any(|volume| {
-        let transfer = copies.transfer(&deployment.name, volume);
-        let is_stopped = transfer.is_some_and(|(_, transfer)| {
-            transfer.kind == TransferKind::Move && transfer.stage >= TransferStage::Stopping
-        });
-
-        let record = copies.record(&deployment.name, volume);
-        let arrival = record.and_then(|record| record.arrival.as_ref());
-        let has_just_arrived = arrival.is_some_and(|arrival| {
-            arrival.kind == TransferKind::Move
-                && state.clock.since(arrival.at) < route_rules::ROLLOUT_HOLD
-        });
-
-        is_stopped || has_just_arrived && is_starting
-    })
 }
 
 fn policy(

@@ -92,7 +92,7 @@ impl RequestCheck {
 }
 
 /// Maximum time for which a request waits for the replacement of a replica that stopped first.
-pub(super) const ROLLOUT_HOLD: Duration = Duration::from_secs(60);
+pub(crate) const ROLLOUT_HOLD: Duration = Duration::from_secs(60);
 
 /// Everything that sets a route apart from a plain one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

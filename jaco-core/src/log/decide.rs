@@ -44,8 +44,8 @@ use crate::cluster::sources::GitSource;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::VolumeAccess;
 use crate::deployments::decide::{
-    crashes, deleted, deploy, failed_runs, files, image_updates, maintenance, one_offs, previews,
-    releases, schedule, settings, sources, usage, variables,
+    crashes, deleted, deploy, failed_runs, files, image_updates, maintenance, move_holds, one_offs,
+    previews, releases, schedule, settings, sources, usage, variables,
 };
 use crate::deployments::rollouts::{job_reruns, lifecycle, rollbacks, update_actions, updates};
 use crate::deployments::rules;
@@ -93,6 +93,7 @@ pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
     releases::record_served(&mut next);
     rules::check(&next, &caller, command)?;
     let outcome = run(&mut next, &caller, command)?;
+    move_holds::update(&mut next);
 
     events::record_command(&mut next, &caller.identity, command);
     if let Command::Once { id, .. } = &proposal.command {

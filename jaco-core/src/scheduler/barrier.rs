@@ -51,7 +51,7 @@ pub(super) fn is_met(state: &ClusterState, replica: &Replica, now: Timestamp) ->
 
 /// Returns the maximum time for which a node that does not report can delay the stop of a replica.
 fn report_limit(deployment: &Deployment, replica: &Replica) -> Duration {
-    if may_linger(deployment, replica) {
+    if may_linger(deployment, replica) || deployment.move_hold.is_some() {
         BARRIER_TIMEOUT
     } else {
         OUTAGE_TIMEOUT
@@ -60,8 +60,9 @@ fn report_limit(deployment: &Deployment, replica: &Replica) -> Duration {
 
 /// Returns the maximum time for which clients can delay the stop of a replica.
 fn use_limit(deployment: &Deployment, replica: &Replica) -> Duration {
-    // The ingress holds new requests during a rollout, so those in progress have time to end.
-    if may_linger(deployment, replica) || deployment.is_rolling_out(&replica.service) {
+    // While the ingress holds new requests, those in progress have time to end.
+    let is_held = deployment.is_rolling_out(&replica.service) || deployment.move_hold.is_some();
+    if is_held || may_linger(deployment, replica) {
         grace(deployment, replica)
     } else {
         grace(deployment, replica).min(OUTAGE_TIMEOUT)
@@ -164,7 +165,8 @@ pub fn awaited_for_openings(state: &ClusterState, node: &NodeName) -> Option<u64
 /// Returns the draining replicas that clients still use through a node that no longer routes to
 /// them.
 ///
-/// A request in progress always counts. A forwarded TCP connection, or an address that DNS has
+/// A request in progress always counts. During a move, so does one to any replica of the
+/// deployment, which may need this one. A forwarded TCP connection, or an address that DNS has
 /// `named` within the TTL, counts only while the replica can linger.
 pub fn in_use(
     state: &ClusterState,
@@ -178,7 +180,14 @@ pub fn in_use(
         } = in_flight(&replica.id);
         let is_kept = || connections > 0 || replica.addresses.values().any(|it| named(*it));
         let deployment = state.deployments.get(&replica.deployment);
-        requests > 0 || deployment.is_some_and(|it| may_linger(it, replica)) && is_kept()
+        let is_needed = |deployment: &Arc<Deployment>| {
+            let mut others = deployment.replicas.keys();
+            deployment.move_hold.is_some() && others.any(|other| in_flight(other).requests > 0)
+        };
+
+        requests > 0
+            || deployment.is_some_and(is_needed)
+            || deployment.is_some_and(|it| may_linger(it, replica)) && is_kept()
     };
     let used = draining(state).filter(|(_, replica)| is_used(replica));
     used.map(|(_, replica)| replica.id.clone()).collect()

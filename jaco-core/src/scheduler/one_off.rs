@@ -9,6 +9,7 @@ use crate::cluster::node::NodeCondition;
 use crate::cluster::one_off::{OneOff, RunKind};
 use crate::cluster::queries::stranded::runs_behind_slow_engine;
 use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::TransferStage;
 use crate::id::ServiceName;
 use crate::manifest::spec::ServiceSpec;
 use crate::placement::place;
@@ -74,13 +75,17 @@ fn is_ready(plan: &DeploymentPlan<'_, '_>, name: &ServiceName, one_off: &OneOff)
     }
 }
 
-/// Returns true while a run that the next one replaces is still stopping, or its image awaits a
-/// migration.
+/// Returns true while a run that the next one replaces is still stopping, its image awaits a
+/// migration, or a move is about to stop services. Frequent runs would block that move.
 fn has_to_wait(plan: &DeploymentPlan<'_, '_>, service: &ServiceName) -> bool {
     let deployment = plan.deployment;
     let stage = deployment.update().before_start(deployment, service);
 
     stage.is_some()
+        || deployment.move_hold.is_some()
+        || plan
+            .state
+            .is_moving(&deployment.name, TransferStage::Loading)
         || deployment
             .runs_of(service)
             .filter(|run| run.is_over)

@@ -252,7 +252,7 @@ fn stages<'a>(
     let ready = transfers.filter(move |(_, transfer)| {
         transfer.actor() == Some(node)
             && may_retry(transfer.failure.as_ref(), now)
-            && !transfer.awaits_migration(state)
+            && transfer.awaited_work(state).is_none()
             && (transfer.stage != TransferStage::Stopping || have_stopped(state, transfer, node))
     });
 

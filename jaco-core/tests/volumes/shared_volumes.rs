@@ -3,6 +3,7 @@
 use jaco_core::access::Caller;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::cluster::queries::restart::RESTART_BUDGET;
 use jaco_core::cluster::volume_copies::CopyEvent;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::health::doctor::diagnose;
@@ -175,6 +176,14 @@ fn ingress_holds_requests_throughout_a_volume_move() {
     observe(&mut cluster, &db, ReplicaState::Pulling);
     assert!(!fails(&cluster));
 
+    for _ in 0..RESTART_BUDGET {
+        let db = only(&cluster, "db");
+        observe(&mut cluster, &db, ReplicaState::Failed);
+        assert!(!fails(&cluster));
+        copies::wait(&mut cluster, 5);
+        cluster.schedule();
+    }
+    let db = only(&cluster, "db");
     observe(&mut cluster, &db, ReplicaState::Failed);
     assert!(fails(&cluster));
 }

@@ -22,6 +22,7 @@ mod kept_containers;
 pub mod kept_data;
 pub mod lineage;
 pub(crate) mod lost_volumes;
+mod moves;
 pub mod occupied_ports;
 pub(crate) mod port_reach;
 pub mod previews;

@@ -7,21 +7,8 @@ use std::sync::Arc;
 
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::{Transfer, TransferKind, TransferStage};
 use crate::id::ServiceName;
 use crate::manifest::managed_volumes::of_service;
-
-impl Transfer {
-    /// Returns true if the next stage would interrupt a migration that began after the transfer.
-    pub(crate) fn awaits_migration(&self, state: &ClusterState) -> bool {
-        self.stage == TransferStage::Loading
-            && (self.kind == TransferKind::Move || self.is_in_place())
-            && state
-                .deployments
-                .get(&self.deployment)
-                .is_some_and(|deployment| !deployment.running_migrations(state).is_empty())
-    }
-}
 
 impl Deployment {
     /// Returns the running migrations of all revisions. One on a lost node holds nothing, since the

@@ -9,6 +9,7 @@ pub(crate) mod files;
 pub(crate) mod image_updates;
 mod kept_containers;
 pub(crate) mod maintenance;
+pub(crate) mod move_holds;
 pub(crate) mod one_offs;
 pub(crate) mod previews;
 pub(crate) mod releases;

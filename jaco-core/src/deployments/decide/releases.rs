@@ -28,10 +28,12 @@ pub(crate) fn record_served(state: &mut ClusterState) {
             Arc::make_mut(&mut state.deployments[name]).ran_whole = Some(deployment.current);
         }
         if !deployment.release().has_served() && has_served_by(&state.deployments[name], now) {
-            Arc::make_mut(&mut state.deployments[name])
-                .change_release(deployment.current, |record| {
+            Arc::make_mut(&mut state.deployments[name]).change_release(
+                deployment.current,
+                |record| {
                     record.outcome = ReleaseOutcome::Served;
-                });
+                },
+            );
         }
     }
 }

@@ -265,8 +265,8 @@ pub(super) fn end_stage(
         (Ok(sent), TransferStage::Sending) => {
             (transfer.stage, transfer.snapshots) = (TransferStage::Loading, sent.clone());
         }
-        // The stage is repeated after the migration, and then has nothing left to load.
-        (Ok(_), _) if transfer.awaits_migration(state) => {}
+        // The stage is repeated after that work, and then has nothing left to load.
+        (Ok(_), _) if transfer.awaited_work(state).is_some() => {}
         (Ok(_), TransferStage::Loading) => {
             transfer.stage = TransferStage::Stopping;
             stop_users(state, &transfer);
@@ -324,8 +324,9 @@ fn stop_users(state: &mut ClusterState, transfer: &Transfer) {
 fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
     let (deployment, to) = (&transfer.deployment, &transfer.to);
     for user in users(state, transfer).iter().filter(|it| it.node != *to) {
-        if user.has_completed() && !user.has_ended() {
-            // A completed job must not run again, and its next run must be where the data is.
+        if user.has_completed() || user.has_ended() {
+            // A completed job must not run again, and its next run must be where the data is. A run
+            // that has ended keeps its record.
             change_replica(state, deployment, &user.id, |it| it.node.clone_from(to));
         } else {
             forget_replica(state, deployment, &user.id);

@@ -19,7 +19,7 @@ use crate::cluster::volume_copies::{
     Arrival, CopyKind, CopyRecord, SnapshotStore, TransferKind, TransferStage, VolumeSnapshot,
 };
 use crate::cluster::volumes::InstanceState;
-use crate::id::{DeploymentName, NodeName};
+use crate::id::{DeploymentName, NodeName, ReplicaId};
 use crate::notice::Notice;
 use crate::placement::volume_group::VolumeGroup;
 use crate::shell::Suggestion;
@@ -92,6 +92,9 @@ pub struct TransferRow {
     pub kind: TransferKind,
     pub to: NodeName,
     pub stage: TransferStage,
+    /// The migration or the scheduled run that must end before it continues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaits: Option<ReplicaId>,
     /// The latest failure. The transfer is retried.
     pub error: Option<String>,
 }
@@ -306,6 +309,7 @@ fn row(
             kind: it.kind,
             to: it.to.clone(),
             stage: it.stage,
+            awaits: it.awaited_work(state).cloned(),
             error: copies.last_error(it).cloned(),
         }),
         arrival: record.arrival.clone(),

@@ -362,6 +362,7 @@ pub(crate) fn create_revision(
                 scheduled: BTreeMap::new(),
                 ground: 0,
                 maintenance: None,
+                move_hold: None,
                 failed_runs: Vec::new(),
                 old_writers: BTreeMap::new(),
                 replicas: OrdMap::new(),
