@@ -533,3 +533,21 @@ fn env_file_that_was_ignored_needs_a_decision() {
         assert_eq!(lost(&old, &bundle(&project, settings, &compose)), expected);
     }
 }
+
+#[test]
+fn file_that_has_moved_in_is_not_deleted_by_another_checkout() {
+    let compose = "services: {web: {image: w, volumes: ['./up:/up']}}";
+    let checkout = Project::default().file("up/index.html", "");
+    let new = bundle(&checkout, "", compose);
+    let mut old = bundle(&checkout.file("up/photo.jpg", "a"), "", compose);
+    assert_eq!(lost(&old, &new), "");
+
+    let origin = old.facts.compose_origin.get_or_insert_default();
+    origin
+        .originals
+        .insert("./up".to_owned(), "/srv/shop/up".to_owned());
+    assert_eq!(
+        lost(&old, &new),
+        "web loses /up/photo.jpg, which the project no longer has"
+    );
+}

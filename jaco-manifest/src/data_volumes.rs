@@ -2,7 +2,7 @@
 //!
 //! A writable bind with files and a volume without a name have no entry under `volumes` in the
 //! compose file. They get one here, so that placement, backups and moves treat them like any other.
-//! That happens after the spec hash is taken, so learning of a volume never replaces a container.
+//! That happens after the spec hash is taken, so learning of a volume does not replace a container.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::bind_mounts::BindMount;
 use super::paths::as_name;
-use super::spec::{DeploymentSpec, Mount, MountSource, ServiceSpec, UpdateOrder, VolumeSpec};
+use super::spec::{
+    DeploymentSpec, FileKind, Mount, MountSource, ServiceSpec, UpdateOrder, VolumeSpec,
+};
 use crate::values::hash::sha256_hex;
-use crate::values::id::ServiceName;
+use crate::values::id::{ServiceName, SpecHash};
 
 /// The facts about a deployment's existing volumes that its files do not show.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +63,10 @@ impl DeploymentSpec {
                 self.add_bind_volume(bind);
             }
         }
+
+        self.services
+            .values_mut()
+            .for_each(ServiceSpec::hash_bind_kinds);
 
         let declared = self.services.iter().flat_map(|(name, service)| {
             let mounts = service.container.mounts.iter();
@@ -146,6 +152,20 @@ impl DeploymentSpec {
 }
 
 impl ServiceSpec {
+    /// Adds to the spec hash each bind that is not what its mount suggests: a writable copy, or a
+    /// read-only volume. A container cannot change between a copy and a volume.
+    fn hash_bind_kinds(&mut self) {
+        for mount in &self.container.mounts {
+            let is_bind =
+                matches!(&mount.source, MountSource::Files(tree) if tree.kind == FileKind::Bind);
+
+            if is_bind && mount.read_only == self.bind_volumes.contains_key(&mount.target) {
+                let text = format!("{} {}", self.spec_hash, mount.target);
+                self.spec_hash = SpecHash::new(sha256_hex(text.as_bytes()));
+            }
+        }
+    }
+
     /// Returns the key of the volume behind a mount, unless that has no name.
     pub fn volume_of<'a>(&'a self, mount: &'a Mount) -> Option<&'a str> {
         match &mount.source {

@@ -22,8 +22,8 @@ use crate::shell::Suggestion;
 /// Maximum number of mounts that nested binds add to a deployment.
 const MAX_NESTED_MOUNTS: usize = 1_000;
 
-/// Adds the mounts of nested binds, and records what the cluster has of the deployment's volumes. Returns a notice for
-/// each folder whose files stay behind, or may.
+/// Adds the mounts of nested binds, and records what the cluster has of the deployment's volumes.
+/// Returns a notice for each folder whose files stay behind, or may.
 ///
 /// # Errors
 ///
@@ -51,6 +51,17 @@ pub fn arrange(
     if known != bundle.facts.known_volumes {
         bundle.facts.known_volumes = known;
         *spec = parse(bundle)?;
+    }
+
+    let mut packed = mounts.iter().filter(|mount| mount.is_packed);
+    if let Some(BindMount { path, .. }) =
+        packed.find(|mount| spec.volumes.contains_key(&mount.path))
+    {
+        let message = format!(
+            "bind {path} is too large to fill a volume, and a service writes to it; set \
+             `binds: {{{path}: data}}` in jaco.yaml"
+        );
+        return Err(Error::invalid("volumes", message));
     }
 
     compose_origin::keep_hosts(state, bundle, spec);

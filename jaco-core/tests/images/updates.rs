@@ -342,12 +342,12 @@ fn revoked_token_holds_updates_until_the_next_apply() {
 }
 
 #[test]
-fn unnamed_volume_blocks_an_update() {
+fn volume_without_a_snapshot_blocks_an_update() {
     let mut shop = WatchedShop::new(ROLL, "services: {web: {image: 'app:1', volumes: [/db]}}");
     shop.publish("b", 80);
 
     assert_eq!(shop.revision(), 1);
-    assert!(shop.problems().contains("no snapshot can include /db"));
+    assert!(shop.problems().contains("no snapshot would include /db"));
 }
 
 #[test]
@@ -355,7 +355,11 @@ fn unsuitable_services_are_rejected() {
     let both = "services: [{name: web, update: roll}, {name: worker, update: notify}]";
 
     for (settings, worker, reason) in [
-        (ROLL, "volumes: ['db:/db']", "may convert its data in /db"),
+        (
+            &*format!("backup: off\n{ROLL}"),
+            "volumes: ['db:/db']",
+            "may convert its data in /db",
+        ),
         (ROLL, "pull_policy: never", "worker is never pulled"),
         (both, "", "the same `update`"),
     ] {

@@ -53,7 +53,7 @@ fn bind_kind_is_inferred_from_the_directory() {
             ),
         );
         assert_eq!(mounted(&web), expected, "{bind}");
-        assert_eq!(web.is_stateful(), expected.starts_with("volume"));
+        assert_eq!(web.is_stateful(), !expected.starts_with("reads"));
     }
     let volumes = project
         .spec(JACO, &service("volumes: ['./my data/db:/x', '../y:/y']"))
@@ -66,18 +66,13 @@ fn bind_kind_is_inferred_from_the_directory() {
 }
 
 #[test]
-fn ambiguous_bind_requires_an_explicit_kind() {
+fn large_writable_bind_requires_an_explicit_kind() {
     let project = Project::default()
         .file_with_mode("db/main.sqlite", 0o644, DATABASE.to_vec())
         .file_with_mode("one.sqlite", 0o644, DATABASE.to_vec())
-        .file("big/log.txt", &"x".repeat(2 << 20));
+        .file("big/log.txt", &"x".repeat(17 << 20));
     let compose = service("volumes: ['./db:/db']");
-    assert_eq!(
-        project.refused(JACO, &compose),
-        "compose.yaml:4:15 validation_failed services.web.volumes[0]: bind \"./db\": it contains \
-         files that are not text; set `binds: {./db: data}` for this service in jaco.yaml (data: \
-         a volume, filled by `jaco volume import`; config: a fresh copy at each restart)"
-    );
+    assert!(project.web(JACO, &compose).is_stateful());
     assert_eq!(
         mounted(&project.web(&with_bind_kind("./db", "data"), &compose)),
         "volume ./db"

@@ -217,16 +217,14 @@ fn invalid_volumes_are_rejected() {
 #[test]
 fn oversized_relative_bind_is_rejected() {
     let project = Project::default()
-        .file_with_mode("big/a", 0o644, vec![0; 600 * 1024])
-        .file_with_mode("big/b", 0o644, vec![0; 600 * 1024]);
-    let compose = support::service("volumes: ['./big:/big:ro']");
-    assert_eq!(
-        project.refused(JACO, &compose),
-        "compose.yaml:4:15 validation_failed services.web.volumes[0]: bind \"./big\": it contains \
-         1228800 bytes, over the limit of 1 MiB; set `binds: {./big: config}` for this service in \
-         jaco.yaml (data: a volume, filled by `jaco volume import`; config: a fresh copy at each \
-         restart)"
-    );
+        .file_with_mode("big/a", 0o644, vec![0; 9 << 20])
+        .file_with_mode("big/b", 0o644, vec![0; 9 << 20]);
+    let refused = project.refused(JACO, &support::service("volumes: ['./big:/big']"));
+
+    assert!(refused.starts_with("compose.yaml:4:15 validation_failed services.web.volumes[0]"));
+    for part in ["16 MiB", "add `:ro`", "`binds: {./big: data}`"] {
+        assert!(refused.contains(part), "{refused}");
+    }
 }
 
 #[test]

@@ -241,7 +241,7 @@ fn watchtower_becomes_update() {
 
 #[test]
 fn reader_of_a_data_folder_does_not_get_a_copy() {
-    let project = Project::default().file("data/logs/all", &"x".repeat(2 << 20));
+    let project = Project::default().file("data/logs/all", &"x".repeat(17 << 20));
     let compose = "services: {app: {image: app, volumes: ['./data:/d']}, \
                    backup: {image: backup, volumes: ['./data:/d:ro', './data/logs:/l:ro']}}";
 

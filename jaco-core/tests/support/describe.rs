@@ -24,7 +24,7 @@ pub fn deployment(spec: &DeploymentSpec) -> Map<String, Value> {
     }
     for (key, volume) in &spec.volumes {
         let usual = VolumeSpec::of(spec.name.as_str(), key);
-        if *volume != usual {
+        if *volume != usual && !spec.has_project_files(key) {
             got["volumes"][key] = strip(beyond(value(volume), &value(&usual)));
         }
     }
@@ -41,6 +41,9 @@ fn described(service: &ServiceSpec) -> Value {
     };
     if let Some(Value::Object(container)) = got.remove("container") {
         got.extend(container);
+    }
+    for implied in ["bind_volumes", "unnamed_volumes", "is_sharing_implied"] {
+        got.remove(implied);
     }
     if service.networks.is_empty() {
         got.remove("networks"); // implied by `network_mode`

@@ -36,7 +36,7 @@ fn on_one_node(settings: &str, compose: &str) -> Cluster {
 
 #[test]
 fn every_kind_of_volume_gets_copies_without_a_key() {
-    for mount in ["db:/db", "/db", "./db:/db"] {
+    for mount in ["db:/db", "/db", "./files:/db"] {
         let mut cluster = running("", &COMPOSE.replace("db:/db", mount));
         assert_eq!(due_copies(&mut cluster), (true, false), "{mount}");
 

@@ -172,10 +172,15 @@ fn changed_options_of_an_existing_volume_are_refused() {
 fn second_writer_needs_a_choice_in_the_files() {
     for (mount, setting, replicas, is_refused) in [
         ("data:/var/lib/mysql", "volumes: shared", 2, true),
-        ("data:/var/lib/mysql", "replicas: 2", 3, false),
-        ("data:/files", "replicas: 1", 3, false),
-        ("data:/files", "replicas: 1", 4, true),
-        ("data:/files", "volumes: shared", 4, false),
+        (
+            "data:/var/lib/mysql",
+            "replicas: 2, volumes: per-node",
+            3,
+            false,
+        ),
+        ("data:/files", "volumes: per-node", 3, false),
+        ("data:/files", "volumes: per-node", 4, true),
+        ("data:/files", "replicas: 1", 4, false),
         ("data:/files:ro", "replicas: 1", 4, false),
     ] {
         let cluster = running(

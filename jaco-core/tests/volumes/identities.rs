@@ -13,7 +13,7 @@ use crate::support::shop::{self, converge, running};
 
 const QUEUE: &str = "services: {my_queue: {image: queue, volumes: ['data:/data']}}
 volumes: {data: {}}";
-const TWO: &str = "services: [{name: my_queue, replicas: 2}]";
+const TWO: &str = "services: [{name: my_queue, replicas: 2, volumes: per-node}]";
 
 fn hostnames(cluster: &Cluster) -> BTreeMap<NodeName, Option<String>> {
     let state = &cluster.state;

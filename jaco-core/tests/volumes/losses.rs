@@ -6,8 +6,7 @@ use std::time::Duration;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::Step;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, CopyKind};
-use jaco_core::cluster::volumes::VolumeId;
-use jaco_core::cluster::volumes::VolumeLoss;
+use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, VolumeLoss};
 use jaco_core::id::NodeName;
 use jaco_core::members::recover;
 use jaco_core::node::containers::{data, desired};
@@ -62,12 +61,12 @@ fn automatic_promotion(cluster: &Cluster, standby: &NodeName) -> Option<CopyEven
 }
 
 #[test]
-fn only_a_volume_that_was_seen_can_be_missing() {
-    let (cluster, node) = with_store("", COMPOSE);
+fn volume_is_missing_even_if_the_ledger_is_lost() {
+    let (mut cluster, node) = with_store("", COMPOSE);
     let mut ledger = VolumeLedger::default();
     let mut observe = |presence| ledger.observe(&cluster.state, &node, &volume(), presence);
 
-    assert_eq!(observe(Presence::Absent), None);
+    assert_eq!(observe(Presence::Absent), Some(CopyFinding::VolumeMissing));
     assert_eq!(observe(Presence::Labelled), None);
     assert_eq!(observe(Presence::Absent), Some(CopyFinding::VolumeMissing));
     assert_eq!(
@@ -75,6 +74,12 @@ fn only_a_volume_that_was_seen_can_be_missing() {
         Some(CopyFinding::VolumeMissing)
     );
 
+    cluster.must(shop::scale("db", 0));
+    cluster.settle();
+    cluster.must(Command::Volume {
+        id: VolumeId::new(&"shop".into(), VOLUME, &node),
+        access: VolumeAccess::Remove,
+    });
     ledger.forget(&volume());
     assert_eq!(
         ledger.observe(&cluster.state, &node, &volume(), Presence::Absent),
@@ -561,7 +566,7 @@ fn standby_copy_ends_only_while_its_volume_exists() {
         deployment: "shop".into(),
     };
 
-    for command in [delete, shop::command("", COMPOSE)] {
+    for command in [delete, shop::command("standby: off", COMPOSE)] {
         let (mut cluster, node, standby) = with_standby();
         find(&mut cluster, &node, &CopyFinding::VolumeMissing);
         cluster.must(command);

@@ -109,7 +109,7 @@ fn backup_command_does_not_reach_the_network_of_the_host() {
   agent: {image: a, network_mode: host}
   db: {image: db, network_mode: 'service:agent', volumes: ['db:/db']}
 volumes: {db: {}}";
-    let settings = "volumes: {db: {backup: {schedule: '* * * * *', before: sync}}}";
+    let settings = "volumes: {db: {standby: off, backup: {schedule: '* * * * *', before: sync}}}";
     let (mut cluster, node) = with_store(settings, compose);
     let agent = &cluster.state.deployments["shop"].spec().services["agent"];
     assert_eq!(agent.network_mode, NetworkMode::Host);

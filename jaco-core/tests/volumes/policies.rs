@@ -25,7 +25,6 @@ const HOUR: Duration = Duration::from_secs(3_600);
 fn invalid_policies_are_rejected_with_a_reason() {
     for (keys, reason) in [
         ("backup: nightly", "five fields"),
-        ("backup: {keep: 3}", "schedule"),
         (
             "backup: {schedule: '0 3 * * *', before: sync}",
             "move it below volumes",
@@ -35,10 +34,16 @@ fn invalid_policies_are_rejected_with_a_reason() {
             "the volumes are: cache, db, nfs, wal",
         ),
         ("volumes: {db: {standby: 1s}}", "between 5 s and a year"),
-        ("volumes: {db: {promote_after: 1m}}", "requires standby"),
+        (
+            "volumes: {db: {standby: off, promote_after: 1m}}",
+            "needs a standby copy",
+        ),
         ("volumes: {db: {stanby: 5m}}", "did you mean \"standby\""),
         ("volumes: {nfs: {standby: 5m}}", "has a driver"),
-        ("volumes: {cache: {standby: 5m}}", "single replica"),
+        (
+            "services: [{name: web, volumes: per-node}]\nvolumes: {cache: {standby: 5m}}",
+            "single replica",
+        ),
         (
             "volumes: {wal: {backup: {schedule: '0 3 * * *', check: ls}}}",
             "one of: db, tool",
@@ -62,7 +67,7 @@ fn volumes_inherit_the_backups_of_their_deployment() {
     let jaco = "deployment: shop\nbackup: {schedule: '0 3 * * *', keep: 5}\n\
         volumes: {cache: {backup: off}, db: {backup: {before: [sync]}, pause: off, standby: 1m}}\n";
     let spec = Project::default().spec(jaco, COMPOSE);
-    let keep = |key: &str| Some(spec.policies.get(key)?.backup.as_ref()?.keep);
+    let keep = |key: &str| Some(spec.policy(key)?.backup.as_ref()?.keep);
     assert_eq!(
         ["db", "wal", "cache", "nfs"].map(keep),
         [Some(5), Some(5), None, None]
@@ -79,7 +84,7 @@ fn volumes_inherit_the_backups_of_their_deployment() {
 fn hourly() -> (Cluster, NodeName) {
     let mut cluster = Cluster::of(2);
     let compose = "services: {db: {image: db, volumes: ['db:/db']}}\nvolumes: {db: {}}\n";
-    let jaco = "deployment: shop\nbackup: {schedule: '0 * * * *', test_every: 3h}\n";
+    let jaco = "deployment: shop\nstandby: off\nbackup: {schedule: '0 * * * *', test_every: 3h}\n";
     cluster
         .deploy(Project::default().spec(jaco, compose))
         .unwrap();

@@ -31,7 +31,7 @@ fn list_on(node: &NodeName) -> VolumeList {
 #[test]
 fn loss_is_accepted_only_without_older_data_elsewhere() {
     for is_removed in [false, true] {
-        let mut cluster = running("", COMPOSE);
+        let mut cluster = running("services: [{name: db, volumes: per-node}]", COMPOSE);
         let home = only(&cluster, "db").node;
         run(&mut cluster, shop::scale("db", 2));
         let other = nodes(&cluster, &["db"])

@@ -149,7 +149,7 @@ fn restore_elsewhere_names_what_starts_empty() {
     let notices = restore(&mut cluster, &history, &latest("db")).unwrap();
     for part in [
         "volume wal has no backup",
-        "db:/a has no name",
+        "volume db:/a has no backup",
         "db:/logs is a path of the host",
     ] {
         assert!(notices.contains(part), "{part}: {notices}");
@@ -162,7 +162,7 @@ fn restore_elsewhere_names_what_starts_empty() {
     let has_data: Vec<bool> = rows
         .map(|row| row.arrival.unwrap().data_at.is_some())
         .collect();
-    assert_eq!(has_data, [true, false]);
+    assert_eq!(has_data, [true, false, false, false]);
 }
 
 #[test]
@@ -174,15 +174,12 @@ fn data_without_a_backup_is_named_unless_that_was_chosen() {
         let notices = notices(&with_store(settings, &compose).0);
         let subjects = notices
             .lines()
-            .map(|line| line.split(" is ").next().unwrap());
+            .map(|line| line.split(" has ").next().unwrap());
         subjects.map(str::to_owned).collect::<Vec<_>>()
     };
 
-    assert!(named("").is_empty());
-    assert_eq!(
-        named("volumes: {db: {backup: '0 0 1 1 *'}}"),
-        ["volume shop/wal", "shop/db:/tmp/cache", "shop/db:/logs"]
-    );
+    assert_eq!(named(""), ["shop/db:/logs"]);
+    assert!(named("backup: off").is_empty());
 
     let chosen = "volumes: {db: {backup: '0 0 1 1 *'}, wal: {backup: off}}
 services: [{name: db, disposable: [/logs, /tmp/cache]}]";
@@ -382,7 +379,7 @@ fn import_keeps_the_standby_copy_of_a_lost_volume() {
 fn backup_without_any_volume_is_reported() {
     let compose = "services: {db: {image: db, volumes: ['/srv/db:/db']}}";
 
-    for (settings, is_reported) in [(YEARLY, true), ("", false)] {
+    for (settings, is_reported) in [(YEARLY, true), ("", true), ("backup: off", false)] {
         let (cluster, _) = with_store(settings, compose);
         assert_eq!(notices(&cluster).contains("is in no backup"), is_reported);
 

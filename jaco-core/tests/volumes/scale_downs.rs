@@ -13,6 +13,8 @@ use crate::support::shop::{self, converge, lose, nodes, observe, only, replicas,
 
 const COMPOSE: &str = "services: {db: {image: db, volumes: ['db:/data']}}\nvolumes: {db: {}}";
 
+const PER_NODE: &str = "services: [{name: db, volumes: per-node}]";
+
 fn delete() -> Command {
     Command::Delete {
         deployment: "shop".into(),
@@ -38,9 +40,9 @@ fn change() -> impl Strategy<Value = Vec<Command>> {
 fn started_on(home: &str) -> Cluster {
     let keys =
         format!("image: db, deploy: {{placement: {{constraints: [node.hostname == {home}]}}}}");
-    let mut cluster = running("", &COMPOSE.replace("image: db", &keys));
+    let mut cluster = running(PER_NODE, &COMPOSE.replace("image: db", &keys));
 
-    run(&mut cluster, shop::command("", COMPOSE));
+    run(&mut cluster, shop::command(PER_NODE, COMPOSE));
     cluster
 }
 
@@ -68,7 +70,7 @@ proptest! {
         order in prop::sample::select(vec!["stop-first", "start-first"]),
     ) {
         let keys = format!("image: db, deploy: {{update_config: {{order: {order}}}}}");
-        let mut cluster = running("", &COMPOSE.replace("image: db", &keys));
+        let mut cluster = running(PER_NODE, &COMPOSE.replace("image: db", &keys));
         let home = only(&cluster, "db").node;
 
         for command in changes.concat() {
@@ -103,7 +105,7 @@ proptest! {
 #[test]
 fn scale_down_keeps_an_original_that_is_down() {
     for is_lost in [false, true] {
-        let mut cluster = running("", COMPOSE);
+        let mut cluster = running(PER_NODE, COMPOSE);
         let original = only(&cluster, "db");
         run(&mut cluster, shop::scale("db", 3));
 
@@ -152,7 +154,7 @@ fn single_replica_gets_the_original_data_after_a_stop_or_a_delete() {
 }
 
 #[test]
-fn replica_with_an_unnamed_volume_never_outlives_a_delete() {
+fn replica_with_an_unnamed_volume_can_outlive_a_delete() {
     let compose = "services: {db: {image: db, volumes: [/a]}, web: {image: web, depends_on: [db]}}";
     let mut cluster = running("", compose);
     let old = only(&cluster, "db");
@@ -169,7 +171,7 @@ fn replica_with_an_unnamed_volume_never_outlives_a_delete() {
     assert!(only(&cluster, "db").is_serving());
 
     run(&mut cluster, shop::command("", compose));
-    assert_ne!(only(&cluster, "db").id, old.id);
+    assert_eq!(only(&cluster, "db").id, old.id);
 }
 
 #[test]

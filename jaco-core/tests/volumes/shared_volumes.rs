@@ -23,6 +23,7 @@ use crate::support::updates::{WaitOutcome, outcome};
 use crate::support::{JACO, Project, copies, texts};
 
 const SHARED: &str = "services: [{name: web, volumes: shared}]\n";
+const PER_NODE: &str = "services: [{name: web, volumes: per-node}]\n";
 const START_FIRST: &str = "deploy: {update_config: {order: start-first}}";
 const FILES: &str = "  files: {image: f, volumes: ['data:/data:ro']}\n";
 
@@ -35,7 +36,12 @@ fn compose(version: u32, keys: &str, others: &str) -> String {
 
 #[test]
 fn replicas_follow_a_volume_that_is_shared() {
-    for (settings, others, expected) in [("", FILES, 1), (SHARED, "", 1), ("", "", 3)] {
+    for (settings, others, expected) in [
+        ("", FILES, 1),
+        (SHARED, "", 1),
+        ("", "", 1),
+        (PER_NODE, "", 3),
+    ] {
         let mut cluster = running(settings, &compose(1, "", others));
         cluster.must(scale("web", 3));
         converge(&mut cluster, |_| {});
@@ -81,7 +87,7 @@ fn scale_that_would_end_a_standby_copy_is_refused() {
     let standby = "volumes: {data: {standby: 1m}}\n";
     let caller = Caller::local("n1".into(), 0, "root".to_owned());
 
-    for (settings, is_allowed) in [("", false), (SHARED, true)] {
+    for (settings, is_allowed) in [(PER_NODE, false), ("", true)] {
         let cluster = running(&format!("{standby}{settings}"), &compose(1, "", ""));
         let checked = try_command(&cluster.state, &caller.author, &scale("web", 2));
         assert_eq!(checked.is_ok(), is_allowed, "{checked:?}");
@@ -241,29 +247,6 @@ fn start_first_without_effect_gets_a_notice() {
     assert_eq!(notices(""), "[]");
     let global = notices("services: [{name: web, placement: global}]");
     assert!(global.contains("web stops first despite"), "{global}");
-}
-
-#[test]
-fn init_writes_the_meaning_that_compose_gives_to_volumes() {
-    let initialized = |others: &str| {
-        let source = |name: &str, text: &str| Source {
-            name: name.to_owned(),
-            text: text.to_owned(),
-        };
-        let request = ResolveRequest {
-            builds: Builds::Refused,
-            strict: false,
-            jaco: &source("jaco.yaml", JACO),
-            compose: &source("compose.yaml", &compose(1, "scale: 3", others)),
-            overrides: &[],
-            compose_has_base_dir: true,
-            profiles: &[],
-        };
-        starter(&request, None, &Project::default()).unwrap().text
-    };
-
-    assert!(initialized("").contains("- name: web\n    volumes: shared"));
-    assert!(!initialized(FILES).contains("volumes:"));
 }
 
 #[test]

@@ -253,8 +253,9 @@ fn snapshot_after_a_failed_migration_is_not_the_default() {
 
 #[test]
 fn stopped_database_is_saved_without_its_commands() {
-    let settings =
-        format!("{SETTINGS}\nvolumes: {{db: {{backup: {{service: db, before: dump}}}}}}");
+    let settings = format!(
+        "{SETTINGS}\nstandby: off\nvolumes: {{db: {{backup: {{service: db, before: dump}}}}}}"
+    );
 
     for replicas in [1, 0] {
         let mut cluster = deployed(&settings, COMPOSE);
@@ -524,7 +525,13 @@ fn snapshot_of_an_update_has_the_release_before_it() {
 fn scale_does_not_postpone_the_first_backup() {
     let due = |cluster: &Cluster| {
         let deployment = &cluster.state.deployments["shop"];
-        let policy = deployment.spec().policies["db"].backup.as_ref().unwrap();
+        let policy = deployment
+            .spec()
+            .policy("db")
+            .unwrap()
+            .backup
+            .as_ref()
+            .unwrap();
         tasks::next_backup(deployment, policy, None, cluster.now).unwrap()
     };
     let mut cluster = deployed(SETTINGS, COMPOSE);

@@ -243,14 +243,19 @@ impl<'a> ProjectReader<'a> {
     /// data would never show that data's changes.
     pub(super) fn suggested_kind(&self, bind: &str) -> Option<&'static str> {
         let suggested = self.binds_without_kind.borrow();
-        let own = *suggested.get(bind)?;
-
-        let has_data = suggested
+        let is_in_data = suggested
             .iter()
-            .any(|(other, word)| *word == "data" && overlaps(bind, other))
-            || self
-                .taken
-                .borrow()
+            .any(|(other, word)| *word == "data" && overlaps(bind, other));
+        let Some(own) = suggested.get(bind) else {
+            let bound = self.taken.borrow().binds.get(bind).copied()?;
+            let is_copy = bound.kind == BindKind::Config && !bound.is_chosen;
+            return (is_in_data && is_copy && !bind.ends_with('.') && !self.is_file(bind))
+                .then_some("data");
+        };
+
+        let taken = self.taken.borrow();
+        let has_data = is_in_data
+            || taken
                 .binds
                 .iter()
                 .any(|(other, bound)| bound.kind == BindKind::Data && overlaps(bind, other));

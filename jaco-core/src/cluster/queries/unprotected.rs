@@ -22,16 +22,14 @@ impl ClusterState {
     ) -> Option<&'a BackupPolicy> {
         let backup = spec.policy(key)?.backup.as_ref()?;
 
-        (!backup.is_implied || self.has_writable_store()).then_some(backup)
+        let is_possible = || self.has_writable_store() && !is_split(spec, key);
+        (!backup.is_implied || is_possible()).then_some(backup)
     }
 
     /// Returns the interval of the standby copy that a volume gets.
     pub fn standby_interval(&self, spec: &DeploymentSpec, key: &str) -> Option<Duration> {
         let policy = spec.policy(key)?;
-        let is_possible = || {
-            let mut users = spec.mounting(key);
-            self.nodes.len() > 1 && !users.any(|(_, service)| spec.splits_volumes(service))
-        };
+        let is_possible = || self.nodes.len() > 1 && !is_split(spec, key);
 
         policy
             .standby
@@ -167,7 +165,9 @@ fn without_store(state: &ClusterState, spec: &DeploymentSpec) -> Option<Unprotec
                     advice: advice.to_owned(),
                 });
             }
-            Some(_) if state.standby_interval(spec, key).is_none() => single.push(key.as_str()),
+            Some(_) if state.standby_interval(spec, key).is_none() && !is_split(spec, key) => {
+                single.push(key.as_str())
+            }
             _ => {}
         }
     }
@@ -180,6 +180,12 @@ fn without_store(state: &ClusterState, spec: &DeploymentSpec) -> Option<Unprotec
         ),
         advice: format!("{advice}, or write `backup: off` in jaco.yaml"),
     })
+}
+
+/// Returns true for a volume of which each of several nodes may have its own.
+fn is_split(spec: &DeploymentSpec, key: &str) -> bool {
+    spec.mounting(key)
+        .any(|(_, service)| spec.splits_volumes(service))
 }
 
 fn is_written(spec: &DeploymentSpec, key: &str) -> bool {

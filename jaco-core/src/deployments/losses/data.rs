@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::loss::{Loss, LostPlace};
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
+use crate::cluster::lineage::LineageRecord;
 use crate::id::ServiceName;
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, Mount, MountSource, ServiceSpec};
@@ -57,6 +58,7 @@ pub(super) fn find(
         losses.extend(change.left_unnamed_volumes());
         losses.extend(change.hidden_files());
         losses.extend(change.missing_files());
+        losses.extend(change.deleted_files());
         losses.extend(change.closed_ports());
     }
     losses
@@ -165,6 +167,32 @@ impl ServiceChange<'_> {
             .map(|mount| Loss::ProjectFile {
                 service: self.name.clone(),
                 target: mount.target.clone(),
+            })
+            .collect()
+    }
+
+    /// Returns the binds that have moved in, and lack a file that the last deploy had. The old stack
+    /// may have written it, and another checkout of the project would not have it.
+    fn deleted_files(&self) -> Vec<Loss> {
+        let lineage = LineageRecord::of(self.state, &self.spec.name);
+        let files = |service, target| match &mount_at(service, target)?.source {
+            MountSource::Files(tree) => Some(BTreeSet::from_iter(
+                tree.files.iter().map(|file| &file.path),
+            )),
+            _ => None,
+        };
+
+        self.old
+            .bind_volumes
+            .iter()
+            .filter(|(_, key)| lineage.compose.originals.contains_key(*key))
+            .filter_map(|(target, _)| {
+                let (old, new) = (files(self.old, target)?, files(self.new?, target)?);
+
+                Some(Loss::MovedFile {
+                    service: self.name.clone(),
+                    path: format!("{target}/{}", old.difference(&new).next()?),
+                })
             })
             .collect()
     }

@@ -37,6 +37,8 @@ pub enum Loss {
         service: ServiceName,
         target: String,
     },
+    /// The project lacks a file that has moved in with a writable bind, so the deploy deletes it.
+    MovedFile { service: ServiceName, path: String },
     /// A running service is removed, because its profile is not enabled.
     Profile {
         service: ServiceName,
@@ -117,6 +119,7 @@ impl Loss {
             Self::Settings { .. } => "jaco.yaml".to_owned(),
             Self::Data { service, .. }
             | Self::ProjectFile { service, .. }
+            | Self::MovedFile { service, .. }
             | Self::Profile { service, .. }
             | Self::UnmountedFiles { service, .. }
             | Self::Networks { service }
@@ -161,6 +164,7 @@ impl Loss {
                 LostPlace::UnnamedVolume => "save it first with `jaco cp`".into(),
             },
             Self::ProjectFile { .. } => "put the file back into the project".into(),
+            Self::MovedFile { .. } => "to keep it, set the bind to `data` in jaco.yaml".into(),
             Self::Profile { profile, .. } => {
                 format!("pass --profile {profile}, or write `COMPOSE_PROFILES={profile}` in .env")
             }
@@ -239,6 +243,10 @@ impl fmt::Display for Loss {
             Self::ProjectFile { service, target } => write!(
                 f,
                 "{service} gets an empty volume in place of its files at {target}"
+            ),
+            Self::MovedFile { service, path } => write!(
+                f,
+                "{service} loses {path:.200}, which the project no longer has"
             ),
             Self::Profile { service, .. } => {
                 write!(f, "{service} is removed, because its profile is off")

@@ -25,7 +25,6 @@ services:
     healthcheck:
       test: [CMD, warehouse-client, --query, select 1]
       start_period: 60s
-    shares_volumes: true
   tracker:
     image: crowsnest/tracker:1.9
     environment: {SAMPLE_RATE: "0.25", SITES: "a.example.org,b.example.org", MAX_BODY: 16k}

@@ -10,4 +10,3 @@ services:
     extra_hosts: ["printer:192.0.2.8", "search:192.0.2.7"]
     healthcheck: {test: [CMD, "true"], interval: 60s}
     logging: {driver: journald}
-    shares_volumes: true

@@ -13,21 +13,18 @@ services:
     environment: 1
     mounts: {/var/run/docker.sock: bind /var/run/docker.sock, /data: volume caddy_data}
     networks: {caddy: }
-    shares_volumes: true
   blog:
     image: penandpaper/blog:5-alpine
     environment: {SITE_URL: https://blog.example.org, DB: "sqlite:/var/lib/blog/blog.db", DRAFTS: "off"}
     labels: 3
     mounts: {/var/lib/blog: volume ./content}
     networks: {caddy: }
-    shares_volumes: true
   newsletter:
     image: penandpaper/newsletter:4
     labels: 4
     mounts: {/data: volume newsletter}
     needs: host
     networks: {caddy: }
-    shares_volumes: true
   comments:
     image: penandpaper/comments:0.13
     labels: 2

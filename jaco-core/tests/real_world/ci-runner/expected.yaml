@@ -40,4 +40,3 @@ services:
     needs: host # options of its volume
     environment: 1
     mounts: {/var/lib/registry: volume cache}
-    shares_volumes: true

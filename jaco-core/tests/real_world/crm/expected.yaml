@@ -21,7 +21,6 @@ services:
       /etc/nginx/conf.d/limits.conf: file, ro
     depends_on: {db: service_started}
     networks: {"@nginx-proxy": , backend: }
-    shares_volumes: true
     links: {mysql: db}
   api:
     image: handshake-crm:local

@@ -18,7 +18,6 @@ services:
       /usr/src/scanner: bind /mnt/scanner rslave, ro
     ports: ["8000:8000"]
     depends_on: {broker: service_started, office: service_started}
-    shares_volumes: true
   recognise:
     update: {order: stop-first}
     rollback: {order: stop-first}

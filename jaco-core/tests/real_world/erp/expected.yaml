@@ -21,7 +21,6 @@ services:
       /etc/tallyman: folder of 1
       /opt/tallyman/reports: folder of 2, ro
       /run/secrets/db_password: secret
-    shares_volumes: true
   firebird:
     restart: {condition: on_failure}
     image: tallyman/firebird:5
@@ -31,4 +30,3 @@ services:
     mounts:
       /firebird/data: volume db
       /run/secrets/db_password: "secret 400 999:999"
-    shares_volumes: true

@@ -32,4 +32,3 @@ services:
     image: chatterbox/voice:v1.5
     ports: ["64738:64738", "64738:64738/udp"]
     mounts: {/data: "volume voice, nocopy, only server-1"}
-    shares_volumes: true

@@ -16,7 +16,6 @@ services:
       /etc/anvil: volume ./forge/conf
       /etc/timezone: bind /etc/timezone, ro
     depends_on: {db: service_healthy}
-    shares_volumes: true
   db:
     image: mysql:8
     needs: host # SYS_NICE

@@ -13,7 +13,6 @@ services:
       /config: volume ./hub
       /etc/localtime: bind /etc/localtime, ro
       /run/dbus: bind /run/dbus, ro
-    shares_volumes: true
   broker:
     image: quietbus/mqtt:2.0
     networks: {_default: {aliases: [mqtt]}}
@@ -24,7 +23,6 @@ services:
       /broker/broker.conf: file
       /broker/data: volume ./broker/data
       /broker/log: volume ./broker/log
-    shares_volumes: true
   zigbee:
     image: ghcr.io/hearth-home/zigbee-bridge:1.40.1
     needs: host
@@ -36,7 +34,6 @@ services:
     ports: ["127.0.0.1:8081:8080"]
     annotations: {org.example.stick: "ConBee, second drawer"}
     post_start: [{command: [/app/permit-join, "off"]}]
-    shares_volumes: true
   flows:
     depends_on: {broker: service_started}
     restarts_with: [broker]
@@ -45,4 +42,3 @@ services:
     ports: ["1880:1880"]
     mounts: {/data: volume ./flows}
     logging: {driver: none}
-    shares_volumes: true

@@ -35,7 +35,6 @@ services:
       test: [CMD-SHELL, "postillion status | grep -q '^smtp: up$'"]
       timeout: 3s
       retries: 0
-    shares_volumes: true
   webmail:
     image: roundhouse/webmail:1.6.x-apache
     depends_on: {mail: service_started}

@@ -37,10 +37,8 @@ services:
     depends_on: {tunnel: service_healthy}
     environment: {<<: *ids, UMASK: "002"}
     mounts: {/config: volume ./downloads, /data/incoming: bind /mnt/tank/media/incoming}
-    shares_volumes: true
   indexes:
     image: lscr.example.org/matinee/index:develop
     network_mode: {service: tunnel}
     environment: *ids
     mounts: {/config: volume ./indexes}
-    shares_volumes: true

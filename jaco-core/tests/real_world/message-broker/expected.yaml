@@ -28,7 +28,6 @@ services:
     environment: {ERLANG_COOKIE: nom nom nom, NODENAME: pigeon@broker-1}
     mounts: {<<: *files, /var/lib/carrierpigeon: volume queue-1}
     ports: ["127.0.0.1:5672:5672 v2", "127.0.0.1:15672:15672"]
-    shares_volumes: true
   broker-2:
     <<: *broker
     hostname: broker-2
@@ -38,7 +37,6 @@ services:
       JOIN: pigeon@broker-1
     mounts: {<<: *files, /var/lib/carrierpigeon: volume queue-2}
     depends_on: {broker-1: service_healthy}
-    shares_volumes: true
   bridge:
     image: carrierpigeon/mqtt-bridge:1
     networks: {_default: , bus: }

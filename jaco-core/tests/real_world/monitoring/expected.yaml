@@ -24,7 +24,6 @@ services:
       /var/lib/gauge-boards: volume boards
       /etc/gauge-boards/provisioning: folder of 1, ro
     ports: ["3000:3000"]
-    shares_volumes: true
   node-agent:
     image: quay.io/hostwatch/node-agent:1.8.2
     command: [--path.rootfs=/host, --no-collector.wifi]

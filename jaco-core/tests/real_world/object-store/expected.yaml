@@ -16,7 +16,6 @@ services:
     labels: 7
     mounts: {/disk1: volume disk1, /disk2: volume disk2}
     networks: {"@proxy": }
-    shares_volumes: true
   buckets:
     restart: {condition: on_failure}
     image: quay.io/bucketful/client

@@ -23,7 +23,6 @@ services:
     environment: 5 # .env and the base; there is no faces.env
     gpus: [{driver: nvidia, count: 1, capabilities: [gpu, video]}]
     mounts: {/models: volume models}
-    shares_volumes: true
   cache:
     image: docker.io/redis:7.2-alpine
     healthcheck: {test: [CMD-SHELL, redis-cli ping || exit 1]}

@@ -6,12 +6,11 @@ services:
     image: ghcr.io/airwave/studio:3
     ports: ["8005:8005", "8010:8010", "8011:8011", "8012:8012"]
     mounts:
-      /media/jingles: volume ./jingles
+      /media/jingles: folder of 1
       /app/public/logo.gif: file, ro
       /app/templates: folder of 2, ro
       /media/recordings: volume recordings
       /run/secrets/studio_password: secret
-    shares_volumes: true
   stream:
     image: ghcr.io/airwave/icecast:2.4
     ports: ["8000:8000"]

@@ -33,14 +33,12 @@ services:
     ports: ["127.0.0.1:8088:8080"]
     mounts: {/var/run/docker.sock: "bind /var/run/docker.sock, ro", /acme: volume acme}
     networks: {edge: }
-    shares_volumes: true
   web:
     <<: *app
     command: [parley, serve]
     labels: 6
     mounts: {/app/files: volume files, /tmp: tmpfs}
     depends_on: {postgres: service_started, valkey: service_started}
-    shares_volumes: true
   push:
     <<: *app
     command: [parley, push, --workers, 2]

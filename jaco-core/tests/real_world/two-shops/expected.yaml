@@ -21,5 +21,4 @@ refused:
   - jaco.yaml:38 unknown_service services[3].name: service "butcher" is not declared
   - jaco.yaml:39 services[3].placement: must be one of spread, pack, hosts, global
   - compose.yaml:7 services.flowers.volumes[1]: only a folder can be data, not a file
-  - compose.yaml:13 services.bakery.volumes[1]: 'set `binds: {./receipts: data}` for this service in jaco.yaml'
   - compose.yaml:18 services.printer.security_opt: 'which needs the label jaco.io/allow-privileged: "true"'

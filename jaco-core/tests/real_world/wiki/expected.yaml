@@ -8,7 +8,6 @@ services:
     depends_on: {db: service_healthy}
     environment: 5
     mounts: {/srv/wiki/uploads: volume uploads}
-    shares_volumes: true
   db:
     image: postgres:16-alpine
     networks: {_default: {aliases: [wiki-db]}}

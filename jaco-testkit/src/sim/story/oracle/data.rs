@@ -19,30 +19,51 @@ pub(super) const WRITER_RULES: &[PromiseRule] = &[
     PromiseRule::Start(old_migration_stays_out),
 ];
 
+/// Decides whether the data that a write finds may differ from what the previous one has left.
+type Exemption = fn(&Transcript, usize, &RowWrite) -> bool;
+
+/// The only excuses for other data, each with the words of promise 3 that allow it.
+const EXEMPTIONS: [(&str, Exemption); 3] = [
+    ("a person chose that, in a command", is_chosen_by_command),
+    ("a person chose that, in a file", is_chosen_failover),
+    ("docker compose would have kept", is_undetectable_old_disk),
+];
+
 fn rows_stay(story: &Transcript, row: usize) -> Objection {
-    let write = &story.writes[row];
     let previous = previous_write(story, row)?;
     given(has_other_data(story, row))?;
+    given(
+        !EXEMPTIONS
+            .iter()
+            .any(|(_, applies)| applies(story, row, previous)),
+    )?;
 
-    // A command that has not succeeded may continue after it returns, but changes the data once.
+    Some(match story.writes[row].found.last_row {
+        Some(_) => "the database continues from older data",
+        None => "the database starts empty",
+    })
+}
+
+/// A command that has not succeeded may continue after it returns, but changes the data once.
+fn is_chosen_by_command(story: &Transcript, row: usize, previous: &RowWrite) -> bool {
+    let write = &story.writes[row];
     let is_first_change_since = |step: &StepRecord| {
         !(0..row).any(|other| story.writes[other].at > step.began && has_other_data(story, other))
     };
-    let is_chosen = story.steps_before(write.at).any(|step| {
+
+    story.steps_before(write.at).any(|step| {
         let is_pending = !step.has_succeeded()
             && step.exit != StepExit::Refused
             && (step.action() == UserAction::RemoveVolume) == write.found.last_row.is_none()
             && is_first_change_since(step);
         step.action().replaces_data() && (step.ended >= previous.at || is_pending)
-    });
-    given(!is_chosen)?;
-    let Some(kept) = write.found.last_row else {
-        return Some("the database starts empty");
-    };
+    })
+}
 
-    // `promote_after` accepts the loss of the writes since the last copy, and so does the answer to
-    // the question of a recovery.
-    let copied_at = story.writes[kept].at;
+/// `promote_after` accepts the loss of the writes since the last copy, and so does the answer to
+/// the question of a recovery.
+fn is_chosen_failover(story: &Transcript, row: usize, _: &RowWrite) -> bool {
+    let write = &story.writes[row];
     let promotes = |action| match action {
         UserAction::Host(HostEvent::PowerOff(_) | HostEvent::OldDisk(_)) => {
             story.has(ProjectFeature::PromoteAfter)
@@ -51,19 +72,24 @@ fn rows_stay(story: &Transcript, row: usize) -> Objection {
         _ => false,
     };
 
-    // Nothing reveals an old disk that is newer than the last copy, which needs the standby's host.
-    given(!story.steps_before(write.at).any(|step| {
-        matches!(step.action(), UserAction::Host(HostEvent::OldDisk(_)))
-            && step.began >= previous.at
-            && !step
-                .before
-                .hosts_off
-                .is_disjoint(&step.before.standby_hosts)
-    }))?;
+    write.found.last_row.is_some_and(|kept| {
+        story.last(write.at, promotes).is_some() && !story.is_calm(story.writes[kept].at..write.at)
+    })
+}
 
-    let is_failover =
-        story.last(write.at, promotes).is_some() && !story.is_calm(copied_at..write.at);
-    expect(is_failover, "the database continues from older data")
+/// Nothing reveals an old disk that is newer than the last copy, which needs the standby's host.
+fn is_undetectable_old_disk(story: &Transcript, row: usize, previous: &RowWrite) -> bool {
+    let write = &story.writes[row];
+
+    write.found.last_row.is_some()
+        && story.steps_before(write.at).any(|step| {
+            matches!(step.action(), UserAction::Host(HostEvent::OldDisk(_)))
+                && step.began >= previous.at
+                && !step
+                    .before
+                    .hosts_off
+                    .is_disjoint(&step.before.standby_hosts)
+        })
 }
 
 fn previous_write(story: &Transcript, row: usize) -> Option<&RowWrite> {
