@@ -87,6 +87,12 @@ pub const SAVED_STATE_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval at which a node checks that it has a leader, and otherwise its containers.
 pub const ALONE_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Returns the wait after a standby copy that ran for `took`, and then lacked room or needed too
+/// long a pause. Such attempts thereby take a twentieth of the time, or run once an hour.
+pub fn standby_rest(took: Duration) -> Duration {
+    (took * 20).min(Duration::from_secs(3_600))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -105,10 +111,4 @@ mod tests {
             prop_assert!(!is_late);
         }
     }
-}
-
-/// Returns the wait after a standby copy that ran for `took`, and then lacked room or needed too
-/// long a pause. Such attempts thereby take a twentieth of the time, or run once an hour.
-pub fn standby_rest(took: Duration) -> Duration {
-    (took * 20).min(Duration::from_secs(3_600))
 }
