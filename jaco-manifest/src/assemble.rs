@@ -24,7 +24,7 @@ use super::spec_hash::spec_hash;
 use super::validate::{self, Rules};
 use super::volume_policy::VolumePolicy;
 use super::yaml::YamlNode;
-use super::{bind_mounts, bounds, read};
+use super::{bind_list, bounds, read};
 use crate::values::id::{
     DEFAULT_NETWORK, DeploymentName, Domain, NetworkName, NodeName, ServiceName,
 };
@@ -90,7 +90,7 @@ pub(crate) fn assemble(
     report_ignored_orders(&spec, &updates, findings);
 
     let known = contents.known_volumes();
-    let binds = bind_mounts::list_in(&document, &contents.binds(), &spec);
+    let binds = bind_list::list_in(&document, &contents.binds(), &spec);
     spec.add_data_volumes(&binds, &known);
     for (name, service) in &mut spec.services {
         let chosen = sharing.get(name).map(|choice| choice.value);

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::bundle::BoundAs;
 use super::data_volumes::KnownVolumes;
 use super::spec::{Content, FileEntry, PackedTree, TreeShape};
 use crate::project_files::FileError;
@@ -89,6 +88,14 @@ pub enum BindKind {
     Config,
     /// A volume without files from the project.
     Data,
+}
+
+/// The kind of a relative bind, and how it was determined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BoundAs {
+    pub kind: BindKind,
+    /// True if set in `jaco.yaml`, false if it follows from whether the path has files.
+    pub is_chosen: bool,
 }
 
 /// A file bundled with a deployment.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::annotations::BundleFacts;
 use super::assemble::assemble;
-use super::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
+use super::blob_source::{BindKind, BoundAs, CarriedFile, ContentError, ContentSource};
 use super::bounds::MAX_MANIFEST;
 use super::data_volumes::KnownVolumes;
 use super::findings::Findings;
@@ -113,14 +113,6 @@ pub struct AcceptedLosses {
     pub subjects: BTreeSet<String>,
     /// True for `--start-empty`, which leaves the data of any service behind.
     pub data: bool,
-}
-
-/// The kind of a relative bind, and how it was determined.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BoundAs {
-    pub kind: BindKind,
-    /// True if set in `jaco.yaml`, false if it follows from whether the path has files.
-    pub is_chosen: bool,
 }
 
 /// Moves the bytes out of `contents` and returns them by hash.

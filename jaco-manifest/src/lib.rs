@@ -22,6 +22,7 @@
 pub mod annotations;
 mod assemble;
 pub mod bind_facts;
+pub mod bind_list;
 pub mod bind_mounts;
 mod blob;
 mod blob_source;
@@ -81,11 +82,12 @@ pub mod values;
 pub mod variable_sources;
 pub(crate) mod variable_uses;
 mod volume_keys;
+pub mod volume_mounts;
 pub mod volume_policy;
 mod yaml;
 
 pub use crate::values::id::is_domain;
-pub use blob_source::{BindKind, CarriedFile};
+pub use blob_source::{BindKind, BoundAs, CarriedFile};
 pub use bundle::{Bundle, parse};
 pub use classify::{KeyClass, KeyUse};
 pub use compose::{PortRange, platform_architecture};

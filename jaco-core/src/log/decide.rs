@@ -59,8 +59,8 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::members::decide::{imports, keys, membership, node_findings};
 use crate::network::decide::networks;
 use crate::volumes::decide::{
-    backups, compose_origin, hooks, host_data, losses, names, records, retries, update_data,
-    volume_copies, volumes,
+    backups, compose_origin, hooks, host_data, losses, names, records, update_data, volume_copies,
+    volumes,
 };
 
 /// Changes the state as a proposal asks. A rejected or repeated one changes nothing.

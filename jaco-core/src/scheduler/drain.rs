@@ -25,7 +25,7 @@ pub fn remaining<'a>(
         let movable = |replica: &&Arc<Replica>| {
             let service = deployment.service_of(replica);
             let keeps_data = |service: &ServiceSpec| {
-                kept_data::keeps_data(state, &deployment.name, &replica.service, service)
+                kept_data::keeps_data(state, &deployment.name, service)
                     && !ties::may_leave(state, deployment, service, replica)
             };
             let stays = |service: &ServiceSpec| replica.is_done(service) || keeps_data(service);

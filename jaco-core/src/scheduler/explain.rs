@@ -91,7 +91,7 @@ pub(crate) fn no_node(
     let stopped = deployment
         .replicas_of(name)
         .find(|replica| replica.phase != Phase::Active);
-    if let Some(replica) = stopped.filter(|_| keeps_data(state, &deployment.name, name, service)) {
+    if let Some(replica) = stopped.filter(|_| keeps_data(state, &deployment.name, service)) {
         verdicts.retain(|(node, _)| *node == replica.node);
     }
 

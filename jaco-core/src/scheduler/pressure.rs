@@ -191,12 +191,7 @@ impl<'a> MoveContext<'a> {
     fn candidate(&self, occupancy: &mut Occupancy) -> Result<CandidateMove<'a>, Skip> {
         let services = &self.deployment.spec().services;
         let service = services.get(&self.replica.service).ok_or(Skip::Bound)?;
-        if keeps_data(
-            self.state,
-            &self.deployment.name,
-            &self.replica.service,
-            service,
-        ) {
+        if keeps_data(self.state, &self.deployment.name, service) {
             return Err(Skip::Stateful);
         }
 

@@ -34,7 +34,7 @@ pub(super) fn unbalanced<'a>(
         .filter(|(name, spec)| {
             can_be_unbalanced(spec) && !has_network_followers(deployment.spec(), name)
         })
-        .filter(|(name, spec)| !keeps_data(state, &deployment.name, name, spec))
+        .filter(|(_, spec)| !keeps_data(state, &deployment.name, spec))
         .filter_map(|(name, spec)| {
             let (from, to) = fullest_and_emptiest(state, deployment, name, spec)?;
             Some(Imbalance {

@@ -133,7 +133,7 @@ fn waits_for_node(
     replica: &Replica,
 ) -> Option<String> {
     let service = deployment.service_of(replica)?;
-    let keeps_data = keeps_data(state, &deployment.name, &replica.service, service);
+    let keeps_data = keeps_data(state, &deployment.name, service);
     let is_bound = keeps_data && state.nodes.contains_key(&replica.node);
     (is_bound && is_on_lost_node(state, replica)).then(|| {
         let node = &replica.node;
@@ -372,8 +372,7 @@ pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Err
     let verdicts = service
         .map(|service| explain::placement(state, deployment, &replica.service, service))
         .unwrap_or_default();
-    let is_stateful = service
-        .is_some_and(|service| keeps_data(state, &deployment.name, &replica.service, service));
+    let is_stateful = service.is_some_and(|service| keeps_data(state, &deployment.name, service));
     let placement = verdicts.into_iter().map(|(node, why)| {
         let chosen = node == replica.node;
         let reason = match (chosen, why) {

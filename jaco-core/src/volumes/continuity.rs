@@ -10,7 +10,8 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
 
 use crate::error::Error;
-use crate::manifest::bind_mounts::{self, BindMount};
+use crate::manifest::bind_list::BindMount;
+use crate::manifest::bind_mounts;
 use crate::manifest::bundle::Bundle;
 use crate::manifest::paths::file_name;
 use crate::manifest::spec::DeploymentSpec;

@@ -18,9 +18,9 @@ use crate::cluster::volume_copies::{
 };
 use crate::cluster::volumes::{InstanceState, VolumeId};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
+use crate::manifest::data_volumes::SINGLE_FILE;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
 use crate::manifest::volume_policy::{BackupPolicy, DEFAULT_PAUSE};
-use crate::node::containers::bind_seed::SINGLE_FILE;
 use crate::placement::volume_group::VolumeGroup;
 use crate::time::Timestamp;
 

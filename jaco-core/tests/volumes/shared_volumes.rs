@@ -9,7 +9,6 @@ use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::health::doctor::diagnose;
 use jaco_core::id::NodeName;
 use jaco_core::ingress::table;
-use jaco_core::manifest::{Builds, ResolveRequest, Source, starter};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::scheduler::update_notices;
 use jaco_core::status::overview::status;

@@ -422,6 +422,7 @@ fn undo_starts_a_service_that_was_stopped_for_the_update() {
 fn restore_data_of(cluster: &mut Cluster, at: Timestamp) {
     let node = shop::only(cluster, "db").node;
     let restore = Transfer {
+        deadline: None,
         deployment: "shop".into(),
         kind: TransferKind::Restore,
         volumes: cluster.state.deployments["shop"].spec().volumes.clone(),

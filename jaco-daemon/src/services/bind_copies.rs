@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::id::ReplicaId;
+use jaco_core::manifest::data_volumes::SINGLE_FILE;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::DesiredReplica;
 use jaco_core::node::containers::bind_copies::{BindCopies, BindCopy, BindPhase, MAX_COPY_BYTES};
-use jaco_core::node::containers::bind_seed::{self, BindSeed, SINGLE_FILE};
+use jaco_core::node::containers::bind_seed::{self, BindSeed};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::ContainerRequest;
 use jaco_core::ports::volume_copies::VolumeHelpers;

@@ -7,9 +7,10 @@ use std::rc::Rc;
 use super::binds::BindOverrides;
 use super::variables::FileVariables;
 use crate::bind_facts::{BindOwners, OwnersByBind, is_placeholder};
-use crate::blob_source::{BindKind, CarriedFile, ContentError, ContentSource};
+use crate::blob_source::{BindKind, BoundAs, CarriedFile, ContentError, ContentSource};
 use crate::bounds::{MAX_CONTENTS, MAX_PACKED_BYTES, MAX_PACKED_FILES};
-use crate::bundle::{BoundAs, Bundle};
+
+use crate::bundle::Bundle;
 use crate::data_volumes::KnownVolumes;
 use crate::packed_tree::{MAX_LISTED_FILES, Packer, is_large};
 use crate::paths::{self, parents};

@@ -53,7 +53,6 @@ impl Daemon {
         "alone",
         "audit",
         "backups",
-        "bind_watch",
         "blobs",
         "cert_demand",
         "certs",

@@ -10,7 +10,6 @@ use crate::manifest::spec::ServiceSpec;
 pub fn keeps_data(
     state: &ClusterState,
     deployment: &DeploymentName,
-    _: &ServiceName,
     service: &ServiceSpec,
 ) -> bool {
     let deployment = state.deployments.get(deployment);

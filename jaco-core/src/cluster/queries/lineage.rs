@@ -74,7 +74,6 @@ pub(crate) fn has_identity(
 ) -> bool {
     !replica.service.is_one_off()
         && deployment.service_of(replica).is_some_and(|service| {
-            service.kind == ServiceKind::Service
-                && keeps_data(state, &deployment.name, &replica.service, service)
+            service.kind == ServiceKind::Service && keeps_data(state, &deployment.name, service)
         })
 }

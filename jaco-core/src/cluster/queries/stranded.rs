@@ -59,8 +59,7 @@ pub(crate) fn is_stranded(
     deployment: &Deployment,
     replica: &Replica,
 ) -> bool {
-    let is_stateless =
-        |service: &ServiceSpec| !keeps_data(state, &deployment.name, &replica.service, service);
+    let is_stateless = |service: &ServiceSpec| !keeps_data(state, &deployment.name, service);
 
     !replica.service.is_one_off()
         && replica.is_started()

@@ -166,7 +166,7 @@ fn without_store(state: &ClusterState, spec: &DeploymentSpec) -> Option<Unprotec
                 });
             }
             Some(_) if state.standby_interval(spec, key).is_none() && !is_split(spec, key) => {
-                single.push(key.as_str())
+                single.push(key.as_str());
             }
             _ => {}
         }

@@ -206,7 +206,7 @@ pub(crate) fn record_upgrade(
 
     if replica.is_serving()
         && image != old.container.reference()
-        && keeps_data(state, &deployment.name, name, new)
+        && keeps_data(state, &deployment.name, new)
         && !has_only_new_volumes(deployment, replica, &healthy.spec)
         && deployment.release().entry == ReleaseEntry::Applied
     {

@@ -89,7 +89,7 @@ fn rerun(
         let mut used = deployment.spec().needed_by(job).into_iter().chain([job]);
         used.any(|other| {
             let service = services.get(other);
-            service.is_some_and(|service| keeps_data(state, name, other, service))
+            service.is_some_and(|service| keeps_data(state, name, service))
         })
     };
 

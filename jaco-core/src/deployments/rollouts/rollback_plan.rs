@@ -120,7 +120,7 @@ pub fn plan(
             from: running.container.pinned(),
             to: restored.container.pinned(),
         });
-        if scope != RollbackScope::Data && keeps_data(state, name, service, running) {
+        if scope != RollbackScope::Data && keeps_data(state, name, running) {
             plan.notices.push(Notice::NewerData {
                 service: service.clone(),
             });

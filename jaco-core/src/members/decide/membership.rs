@@ -420,8 +420,7 @@ pub(crate) fn replace_all(state: &mut ClusterState, node: &NewNode) -> Result<u6
 
 fn is_stateful(state: &ClusterState, replica: &Replica) -> bool {
     service_of(state, replica).is_some_and(|service| {
-        service.mounts_its_host()
-            || keeps_data(state, &replica.deployment, &replica.service, service)
+        service.mounts_its_host() || keeps_data(state, &replica.deployment, service)
     })
 }
 

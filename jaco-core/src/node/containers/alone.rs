@@ -99,5 +99,5 @@ pub fn has_data(state: &ClusterState, wanted: &DesiredReplica) -> bool {
 
     wanted
         .service()
-        .is_some_and(|service| keeps_data(state, &replica.deployment, &replica.service, service))
+        .is_some_and(|service| keeps_data(state, &replica.deployment, service))
 }

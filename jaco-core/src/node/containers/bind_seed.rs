@@ -9,13 +9,11 @@ use crate::cluster::engine::{ContainerRequest, EntryBody, VolumeEntry};
 use crate::hash::sha256_hex;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::bind_facts::{BindOwners, FileAccess};
+use crate::manifest::data_volumes::SINGLE_FILE;
 use crate::manifest::paths::{is_same_path, parents};
 use crate::manifest::spec::{Content, FileTree, Mount, MountSource, VolumeSpec};
 
 use crate::volumes::bind_layout::below;
-
-/// The name that the file of a single-file bind has in its volume.
-pub const SINGLE_FILE: &str = "file";
 
 /// One mount of a bind that needs a Docker volume.
 #[derive(Clone, Debug)]

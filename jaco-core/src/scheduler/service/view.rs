@@ -70,7 +70,7 @@ impl<'a> ServiceView<'a> {
         spec: &'a ServiceSpec,
         replicas: Vec<&'a Arc<Replica>>,
     ) -> Self {
-        let keeps_data = kept_data::keeps_data(plan.state, &plan.deployment.name, name, spec);
+        let keeps_data = kept_data::keeps_data(plan.state, &plan.deployment.name, spec);
         // Whether the image declares a volume is unknown until the first container exists.
         let has_container = |replica: &&Arc<Replica>| replica.observed.container_id.is_some();
         let is_unknown = !replicas.is_empty() && !replicas.iter().any(has_container);

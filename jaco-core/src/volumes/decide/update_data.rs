@@ -184,7 +184,7 @@ pub(crate) fn saved_volumes(state: &ClusterState, spec: &DeploymentSpec) -> BTre
         .map(|(_, volume)| volume.engine_name.clone())
         .filter(|volume| {
             state.holders(&spec.name, volume).any(|node| {
-                // A volume that no container has had, as after a mistyped image, has nothing to save.
+                // After a mistyped image, no container has had the volume yet.
                 state.instance(&spec.name, volume, node) != Some(InstanceState::Planned)
             })
         })
