@@ -2,7 +2,7 @@
 
 use crate::cluster::state::ClusterState;
 
-use crate::id::{DeploymentName, ServiceName};
+use crate::id::DeploymentName;
 use crate::manifest::spec::ServiceSpec;
 
 /// Returns true if the service's replicas keep data on their nodes, according to its manifests or
