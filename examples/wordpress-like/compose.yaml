@@ -10,7 +10,7 @@ services:
     ports:
       - "80:8080"
     volumes:
-      - ./settings:/etc/blog/settings
+      - ./settings:/etc/blog/settings:ro
     depends_on:
       - db
 

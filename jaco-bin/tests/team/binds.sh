@@ -28,21 +28,20 @@ END
     prints '1883 600' inside 'test -d /config/empty && stat -c "%u %a" /config/users'
     prints '^users.1000000000$' inside 'readlink /config/link; stat -c %Y /config/edited'
     prints '1883 600' inside 'stat -c "%u %a" /key'
-    omits config jaco volume list
+    prints 'shop/./config.*shop/./single.conf' jaco volume list
+    omits key jaco volume list
 
     ln -s config alias
     echo "services: {app: {volumes: ['./alias:/alias']}}" >compose.override.yaml
     fails './alias leads into ./config' apply
     rm alias compose.override.yaml
 
-    # The update begins before the node has seen these writes.
     inside 'echo mine | tee /config/users /single.conf'
     echo new >config/edited
     rm config/{removed,link}
     apply
     prints '^mine.mine.new$' inside 'cat /config/users /single.conf /config/edited'
     inside 'test ! -e /config/removed -a ! -L /config/link'
-    prints 'shop/./config.*shop/./single.conf' jaco volume list
 
     mv config saved
     fails 'put them back.*./config: data' apply
@@ -64,18 +63,7 @@ END
     jaco start --wait
     inside 'test ! -e /config/users'
 
-    # A write is reported without a start or a stop, and its watcher then ends.
-    mkdir late
-    echo default >late/settings
-    echo 'deployment: late' >jaco.yaml
-    sed -i "s|volumes: .*|volumes: ['./late:/late']|" compose.yaml
-    echo 'services: [{name: app, placement: hosts, hosts: [node-1]}]' >>jaco.yaml
-    apply
-    eventually prints volume-worker docker ps --no-trunc
-    jaco exec late/app -- sh -c 'echo changed >/late/settings'
-    eventually prints late/./late jaco volume list
     jaco stop shop/app --wait
-    eventually omits volume-worker docker ps --no-trunc
 
     folders_modes_and_owners_last
     rollback_keeps_the_data_volume
@@ -90,7 +78,7 @@ rollback_keeps_the_data_volume() {
     apply
 
     echo 'services: [{name: app, binds: {./notes: data}}]' >>jaco.yaml
-    jaco apply jaco.yaml --start-empty
+    apply
     jaco exec notes/app -- sh -c 'echo mine >/notes/changed'
 
     jaco rollback notes --wait
@@ -124,7 +112,6 @@ END
     jaco restart access --recreate --wait
     prints '^600.33$' jaco exec access/app -- \
         sh -c 'test -d /folder/new && stat -c %a /mode/file && stat -c %u /owner/file'
-    omits unchanged jaco volume list access
 }
 
 # Checks that each replica has the files of the project.

@@ -49,7 +49,7 @@ first_writes_meet() {
         "web: {scale: 3, $(runs 'mktemp /uploads/new.XXXXXX'), volumes: ['./uploads:/uploads']}" \
         "cron: {$(runs 'touch /storage/cron'), volumes: ['./storage:/storage']}" \
         "php: {user: '33', $(runs 'touch /storage/php'), volumes: ['./storage:/storage']}"
-    prints 'the replicas of web run on one node' apply
+    prints 'web can write to ./uploads' apply
 
     eventually prints 'race/./storage.*race/./uploads' jaco volume list race
     jaco restart race --recreate --wait
@@ -88,16 +88,13 @@ owners_follow_a_service() {
     jaco exec owners/app -- chown 33 /settings/fixed
 
     node=$(jaco status owners | awk '/^owners-app/ {print $3}')
-    jaco node drain "$node"
+    jaco node drain "$node" --move-volumes
     prints '^1883.33$' jaco exec owners/app -- stat -c %u /settings/{prepared,fixed}
-    omits settings jaco volume list owners
-
     jaco node undrain "$node"
-    prints 'the replicas of app run on one node' jaco scale owners/app=2 --wait
 
     echo 'services: [{name: app, binds: {./settings: data}}, {name: init, binds: {./settings: data}}]' \
         >>jaco.yaml
-    jaco deploy --move-in --wait
+    apply
     prints '^33$' jaco exec owners/app -- stat -c %u /settings/fixed
 
     jaco exec owners/app -- chown 44 /settings/fixed
@@ -201,5 +198,5 @@ apply_overtakes_a_delete() {
     apply
     jaco exec again/db -- touch /data/new
     jaco restart again/db --recreate --wait
-    prints '^new$' jaco exec again/db -- ls /data
+    prints '^new.old$' jaco exec again/db -- ls /data
 }

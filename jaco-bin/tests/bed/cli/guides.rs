@@ -34,8 +34,8 @@ fn project(bed: &Bed, folder: &Path) {
         ("psql", script),
         ("dump.sql", "select"),
         ("db/rows", "kept"),
-        // Binary content marks the folder as data.
-        ("db/index", "\0"),
+        // `init` marks a folder of this size as data.
+        ("db/index", &"\0".repeat(17 << 20)),
     ] {
         let file = folder.join(name);
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
