@@ -13,9 +13,9 @@ use crate::values::id::ServiceName;
 #[derive(Clone, Debug)]
 pub struct BindMount {
     pub service: ServiceName,
-    /// The source as the compose file spells it, which is its key in [`Bundle::files`].
+    /// The source as the compose file spells it, which is its key in the bundle's `files`.
     pub source: String,
-    /// The normalized source, which is its key in [`Bundle::binds`].
+    /// The normalized source, which is its key in the bundle's `binds`.
     pub path: String,
     pub target: String,
     pub bound: BoundAs,
