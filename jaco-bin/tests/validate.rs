@@ -200,7 +200,7 @@ fn init_never_makes_a_volume_of_the_build_context() {
     let project = Project::new("context").unwrap();
     let compose = "services: {web: {build: ., volumes: ['.:/app']}}\n";
     project.write("compose.yaml", compose).unwrap();
-    project.write("app.bin", "\0").unwrap();
+    project.write("app.bin", &"x".repeat(17 << 20)).unwrap();
 
     assert!(init(&project, &[]).status.success());
     let written = std::fs::read_to_string(project.path("jaco.yaml")).unwrap();

@@ -24,7 +24,7 @@ pub(crate) struct VolumeStoreArgs {
     /// Write nothing to the store, for restores with a key that can only read
     #[arg(long, conflicts_with_all = ["new", "min_age"])]
     pub(crate) read_only: bool,
-    /// Keep every backup at least this long, regardless of a deployment's `keep`; a new store has 7d
+    /// Keep every backup at least this long, whatever a deployment's `keep`; a new store has 7d
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub(crate) min_age: Option<u64>,
 }

@@ -25,10 +25,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::audit::EventType;
-use super::state::ClusterState;
+
 use crate::id::{DeploymentName, NodeName};
 use crate::manifest::data_volumes::split_unnamed;
-use crate::manifest::spec::VolumeSpec;
+
 use crate::time::Timestamp;
 
 /// The volumes of a deployment, by their Docker names or by their paths on the host.
@@ -168,59 +168,6 @@ impl Volume {
     }
 }
 
-impl ClusterState {
-    /// Returns the volumes that JACO manages for a deployment, by their Docker names.
-    pub fn managed_volumes(
-        &self,
-        deployment: &DeploymentName,
-    ) -> impl Iterator<Item = (&str, &Volume)> + use<'_> {
-        let volumes = self.volumes.get(deployment).into_iter().flatten();
-
-        volumes
-            .filter(|(_, volume)| volume.is_managed())
-            .map(|(name, volume)| (name.as_str(), volume))
-    }
-
-    /// Returns a volume that JACO manages, given its Docker name.
-    pub fn volume(&self, deployment: &DeploymentName, name: &str) -> Option<&Volume> {
-        let volume = self.volumes.get(deployment)?.get(name)?;
-
-        volume.is_managed().then_some(volume)
-    }
-
-    /// Returns the state of such a volume on a node.
-    pub fn instance(
-        &self,
-        deployment: &DeploymentName,
-        name: &str,
-        node: &NodeName,
-    ) -> Option<InstanceState> {
-        Some(self.volume(deployment, name)?.instances.get(node)?.state)
-    }
-
-    /// Returns the nodes that hold such a volume.
-    pub fn holders(
-        &self,
-        deployment: &DeploymentName,
-        name: &str,
-    ) -> impl Iterator<Item = &NodeName> + use<'_> {
-        let volume = self.volume(deployment, name).into_iter();
-
-        volume.flat_map(Volume::holders).map(|(node, _)| node)
-    }
-
-    /// Returns true if a node holds such a volume.
-    pub fn holds(&self, deployment: &DeploymentName, name: &str, node: &NodeName) -> bool {
-        self.instance(deployment, name, node)
-            .is_some_and(InstanceState::is_held)
-    }
-
-    /// Returns [`Volume::loss`] of such a volume.
-    pub fn loss(&self, deployment: &DeploymentName, name: &str) -> Option<(&NodeName, VolumeLoss)> {
-        self.volume(deployment, name)?.loss()
-    }
-}
-
 /// An operation on an entire volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -273,31 +220,6 @@ impl VolumeId {
             deployment: deployment.clone(),
             volume: volume.to_owned(),
             node: node.clone(),
-        }
-    }
-
-    /// Returns the ID with the name that the state has for the volume.
-    pub fn recorded(&self, state: &ClusterState) -> Self {
-        let (key, _) = split_sibling(&self.volume);
-        if split_unnamed(key).is_none() {
-            return self.clone();
-        }
-
-        let mut volumes = state.managed_volumes(&self.deployment);
-        let volume = match volumes.find(|(_, volume)| volume.key == key) {
-            Some((name, _)) => name.to_owned(),
-            None => {
-                state
-                    .deployments
-                    .get(&self.deployment)
-                    .and_then(|deployment| deployment.spec().volumes.get(key).cloned())
-                    .unwrap_or_else(|| VolumeSpec::of(self.deployment.as_str(), key))
-                    .engine_name
-            }
-        };
-        Self {
-            volume,
-            ..self.clone()
         }
     }
 }

@@ -59,8 +59,8 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::members::decide::{imports, keys, membership, node_findings};
 use crate::network::decide::networks;
 use crate::volumes::decide::{
-    backups, compose_origin, hooks, host_data, losses, names, records, update_data, volume_copies,
-    volumes,
+    backups, compose_origin, hooks, host_data, losses, mounts, names, records, update_data,
+    volume_copies, volumes,
 };
 
 /// Changes the state as a proposal asks. A rejected or repeated one changes nothing.
@@ -90,7 +90,7 @@ pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
         return Ok(written.outcome.clone());
     }
 
-    releases::record_served(&mut next);
+    releases::record_served(&mut next, &caller.rights);
     rules::check(&next, &caller, command)?;
     let outcome = run(&mut next, &caller, command)?;
     move_holds::update(&mut next);
@@ -480,7 +480,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
             .deployments
             .insert(seen.deployment.clone(), deployment);
         names::record_unnamed(state, &replica);
-        volumes::record_mounts(state, &before, &replica);
+        mounts::record_mounts(state, &before, &replica);
         host_data::after_observation(state, &before, &replica);
         job_reruns::after_observation(state, &before.observed, &replica);
         if seen.is_crash {

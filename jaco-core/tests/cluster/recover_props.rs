@@ -25,6 +25,8 @@ proptest! {
         cluster.deploy(deployment("a", [("store", store), ("web", web)])).unwrap();
         cluster.deploy(deployment("b", [("web", service(counts[2], "web"))])).unwrap();
         cluster.settle();
+        // The next entry records that the releases have served.
+        cluster.must(Command::BackupBegun);
         let before = cluster.state.clone();
         let recovery = Recovery::of(&before, survivor).unwrap();
         prop_assert_eq!(recovery.last_index, before.index);

@@ -343,7 +343,10 @@ fn revoked_token_holds_updates_until_the_next_apply() {
 
 #[test]
 fn volume_without_a_snapshot_blocks_an_update() {
-    let mut shop = WatchedShop::new(ROLL, "services: {web: {image: 'app:1', volumes: [/db]}}");
+    let mut shop = WatchedShop::new(
+        ROLL,
+        "services: {web: {image: 'app:1', scale: 2, volumes: [/db]}}",
+    );
     shop.publish("b", 80);
 
     assert_eq!(shop.revision(), 1);

@@ -78,7 +78,7 @@ fn service_resumes_after_a_minute_of_store_errors() {
         shown.contains("resumes on its unchanged data at"),
         "{shown}"
     );
-    assert!(shown.contains("last error: server returned 503"), "{shown}");
+    assert!(shown.contains("server returned 503"), "{shown}");
 
     cluster.now = cluster.now + MINUTE / 2;
     assert!(is_abandoned(&mut cluster));

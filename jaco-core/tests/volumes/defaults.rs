@@ -73,7 +73,7 @@ fn one_line_sets_promote_after_for_all_volumes() {
 
     let work = due(&cluster.state, &node, cluster.now).remove(0).work;
     assert!(
-        matches!(work, CopyWork::Replicate { promote_after: Some(after), .. } if after.as_secs() == 60)
+        matches!(work, CopyWork::Replicate { promote_after: Some(it), .. } if it.as_secs() == 60)
     );
     assert_eq!(
         status(&cluster.state, None).volumes[0].standby_seconds,

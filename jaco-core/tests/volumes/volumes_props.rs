@@ -263,14 +263,14 @@ fn service_is_placed_with_preexisting_data() {
     cluster.settle();
     assert_eq!(nodes_of(&cluster, "db"), BTreeSet::from([other.to_owned()]));
 
-    // Removing a node also removes its volume records.
+    // The volume is lost with its node.
     cluster.must(Command::NodeRemove {
         node: NodeName::new(other),
         force: true,
         is_compromised: false,
     });
     cluster.settle();
-    assert!(cluster.state.volumes.is_empty());
+    assert!(cluster.state.loss(&"d".into(), VOLUME).is_some());
     assert!(nodes_of(&cluster, "db").is_empty());
 }
 

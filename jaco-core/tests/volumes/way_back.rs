@@ -15,6 +15,7 @@ use crate::support::copies::{
 use crate::support::shop::{self, observe, only};
 use crate::support::updates::{act, run, run_nodes, update};
 
+const NO_SNAPSHOTS: &str = "backup: {on_update: false}";
 const DB: &str = "services: {db: {image: 'db:TAG', volumes: ['db:/db']}}\nvolumes: {db: {}}";
 const MIGRATED: &str = "
 services:
@@ -25,11 +26,11 @@ volumes: {db: {}}
 ";
 
 fn apply(cluster: &mut Cluster, compose: &str, tag: &str) {
-    shop::apply(cluster, "", &compose.replace("TAG", tag)).unwrap();
+    shop::apply(cluster, NO_SNAPSHOTS, &compose.replace("TAG", tag)).unwrap();
 }
 
 fn migrate(cluster: &mut Cluster, tag: u32) {
-    update(cluster, "", MIGRATED, tag);
+    update(cluster, NO_SNAPSHOTS, MIGRATED, tag);
     let job = only(cluster, "migrate");
     observe(cluster, &job, Completed);
     run(cluster);

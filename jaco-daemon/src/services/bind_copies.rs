@@ -1,5 +1,5 @@
-//! Fills, updates and removes this node's volumes with the files of relative binds. The rules are in
-//! `jaco_core::node::containers::bind_copies`.
+//! Fills, updates and removes this node's volumes with the files of relative binds. The rules are
+//! in `jaco_core::node::containers::bind_copies`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -205,8 +205,8 @@ impl NodeBinds {
             let found = files
                 .read_entries(&volume.engine_name, &[SINGLE_FILE.to_owned()], LINK_BYTES)
                 .await?;
-            if !matches!(&found[..], [entry] if matches!(entry.body, EntryBody::File(_) | EntryBody::Other))
-            {
+            let bodies = Vec::from_iter(found.iter().map(|entry| &entry.body));
+            if !matches!(bodies[..], [EntryBody::File(_) | EntryBody::Other]) {
                 return Err(RuntimeError::Refused(format!(
                     "the volume of {key} must have a regular file named {SINGLE_FILE:?}; restore \
                      or remove it"
@@ -226,8 +226,8 @@ impl NodeBinds {
         self.turn.try_lock().is_ok() && record.all().iter().any(is_obsolete)
     }
 
-    /// Removes the copies that no container needs. `containers` are the replicas that had one at the
-    /// last listing.
+    /// Removes the copies that no container needs. `containers` are the replicas that had one at
+    /// the last listing.
     pub(crate) async fn sweep(&self, containers: BTreeSet<ReplicaId>) {
         let _turn = self.turn.lock().await;
 

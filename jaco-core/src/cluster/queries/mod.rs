@@ -41,3 +41,4 @@ pub mod unprotected;
 pub mod update;
 pub mod volume_grants;
 pub mod volume_users;
+mod volumes;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::access::Rights;
 use crate::cluster::deployment::{Deployment, Replica, RevisionCause};
 use crate::cluster::files::bind_secrets;
 use crate::cluster::queries::kept_data::keeps_data;
@@ -19,11 +20,12 @@ use crate::time::Timestamp;
 /// Records the revisions that have run for their `monitor` time by now.
 ///
 /// A quiet deployment causes no entry, and any entry may stop its replicas. So this precedes every
-/// command.
-pub(crate) fn record_served(state: &mut ClusterState) {
+/// command, for the deployments that the command may affect.
+pub(crate) fn record_served(state: &mut ClusterState, rights: &Rights) {
     let now = state.clock;
 
-    for (name, deployment) in &state.deployments.clone() {
+    let deployments = state.deployments.clone();
+    for (name, deployment) in deployments.iter().filter(|(name, _)| rights.covers(name)) {
         if lifecycle::becomes_healthy(deployment, Some(now)) {
             Arc::make_mut(&mut state.deployments[name]).ran_whole = Some(deployment.current);
         }

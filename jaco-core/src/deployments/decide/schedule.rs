@@ -18,7 +18,7 @@ use crate::network::decide::addresses;
 use crate::volumes::decide::records::{
     change_replica, forget_replica, release_unused_subnets, update_node,
 };
-use crate::volumes::decide::{lineage, volumes};
+use crate::volumes::decide::{lineage, mounts};
 
 /// Executes a plan, skipping deployments that have changed since it was made. Rejects a plan that
 /// is stale, a duplicate or from a previous leader; the current leader then plans again.
@@ -56,7 +56,7 @@ fn run(state: &mut ClusterState, step: &Step) {
         } => {
             // A stale step places nothing.
             if place(state, deployment, service, *revision, node).is_some() {
-                volumes::record_placement(state, deployment, volumes, node);
+                mounts::record_placement(state, deployment, volumes, node);
             }
         }
         Step::Move {

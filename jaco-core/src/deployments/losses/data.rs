@@ -171,8 +171,8 @@ impl ServiceChange<'_> {
             .collect()
     }
 
-    /// Returns the binds that have moved in, and lack a file that the last deploy had. The old stack
-    /// may have written it, and another checkout of the project would not have it.
+    /// Returns the binds that have moved in, and lack a file that the last deploy had. The old
+    /// stack may have written it, and another checkout of the project would not have it.
     fn deleted_files(&self) -> Vec<Loss> {
         let lineage = LineageRecord::of(self.state, &self.spec.name);
         let files = |service, target| match &mount_at(service, target)?.source {

@@ -2,8 +2,8 @@
 //!
 //! A bind that a container can write is data from its first start. Its volume gets the project's
 //! files once, and later edits are merged into it file by file. For example, Mosquitto mounts
-//! `./config` and adds a user to `passwd`. An edit of `mosquitto.conf` arrives with the next deploy,
-//! and an edit of `passwd` is refused.
+//! `./config` and adds a user to `passwd`. An edit of `mosquitto.conf` arrives with the next
+//! deploy, and an edit of `passwd` is refused.
 //!
 //! A read-only bind needs a volume only for the owners of its files, or for other mounts inside it.
 //! Each version of its files gets one, which is removed with its last container.
@@ -237,8 +237,8 @@ impl BindCopy {
         }
     }
 
-    /// Returns true if the node was interrupted while it filled the volume, and no data has taken the
-    /// place of those files since.
+    /// Returns true if the node was interrupted while it filled the volume, and no data has taken
+    /// the place of those files since.
     pub fn is_partial(&self, state: &ClusterState, node: &NodeName) -> bool {
         let instance = state.instance(&self.deployment, &self.volume.engine_name, node);
 

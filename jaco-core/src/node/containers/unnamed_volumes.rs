@@ -276,8 +276,8 @@ impl UnnamedVolumes {
             .collect()
     }
 
-    /// Returns the Docker name of the only volume that counts for a key: the only one in use, or else
-    /// the only one. A volume that Docker has named cannot be copied, and does not count.
+    /// Returns the Docker name of the only volume that counts for a key: the only one in use, or
+    /// else the only one. A volume that Docker has named cannot be copied, and does not count.
     pub fn sole(
         &self,
         state: &ClusterState,

@@ -86,17 +86,24 @@ pub(super) fn pauses(state: &ClusterState, deployment: &Deployment) -> Vec<Deplo
 /// Returns the error that holds up the snapshot before an update, or the restore that undoes one.
 pub(super) fn update_error(state: &ClusterState, deployment: &Deployment) -> Option<String> {
     let data = deployment.update().data.as_ref()?;
-    let (purpose, way_out) = if data.is_restore {
-        (CopyPurpose::Transfer, "")
+    let purpose = if data.is_restore {
+        CopyPurpose::Transfer
     } else {
-        (
-            CopyPurpose::Backup,
-            "; `jaco deploy --no-save` skips the snapshot",
-        )
+        CopyPurpose::Backup
     };
 
     let copies = &state.volume_copies;
     let mut pending = data.pending.iter();
     let error = pending.find_map(|name| copies.retried_error(&deployment.name, name, purpose))?;
+
+    let mut pending = data.pending.iter();
+    let way_out = match pending.find_map(|name| copies.transfer(&deployment.name, name)?.1.deadline)
+    {
+        Some(deadline) => {
+            format!("; without progress, it resumes on its unchanged data at {deadline}")
+        }
+        None if data.is_restore => String::new(),
+        None => "; `jaco deploy --no-save` skips the snapshot".to_owned(),
+    };
     Some(format!("the store is failing: {error}{way_out}"))
 }

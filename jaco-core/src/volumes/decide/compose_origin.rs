@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::instances::{Transition, transition_on_host};
-use super::volumes::record_placement;
+use super::mounts::record_placement;
 use crate::cluster::lineage::{LineageRecord, VacantIdentity};
 use crate::cluster::queries::host_data;
 use crate::cluster::state::ClusterState;

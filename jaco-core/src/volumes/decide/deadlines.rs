@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::copy_records::{change, outdated};
-use super::transfers::abandon;
+use super::copy_records::change;
+
 use crate::cluster::copy_delays::{CopyDelay, CopyPurpose};
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{Transfer, TransferKind, TransferStage};
-use crate::error::Error;
+
 use crate::id::{DeploymentName, NodeName};
 use crate::time::Timestamp;
 
@@ -67,17 +67,4 @@ pub(super) fn record_work(
             });
         }
     }
-}
-
-pub(super) fn abandon_overdue(state: &mut ClusterState, id: u64) -> Result<(), Error> {
-    let copies = &state.volume_copies;
-    let overdue = copies.overdue(state.clock).find(|(due, _)| *due == id);
-    let (_, transfer) = overdue.ok_or_else(outdated)?;
-
-    let mut reason = "it made no progress while the service was stopped".to_owned();
-    if let Some(error) = copies.last_error(transfer) {
-        reason += &format!(": {error}");
-    }
-    abandon(state, id, &reason);
-    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{host_data, lineage, volumes};
+use super::{host_data, lineage, mounts};
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
@@ -83,7 +83,7 @@ pub(crate) fn forget_replica(state: &mut ClusterState, name: &DeploymentName, id
         .get(name)
         .and_then(|it| it.replicas.get(id));
     if let Some(replica) = replica.cloned() {
-        volumes::record_last_use(state, &replica);
+        mounts::record_last_use(state, &replica);
         host_data::before_removal(state, &replica);
         lineage::vacate(state, &replica);
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::copy_records::{URGENT_BACKOFF, change, failure, outdated};
 use super::instances::{Transition, change_history, transition};
 use super::records::{change_replica, forget_replica, retire_replica};
-use super::{deadlines, replaced_data, update_data, volumes};
+use super::{deadlines, mounts, replaced_data, update_data};
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Phase, Replica};
@@ -89,7 +89,7 @@ pub(super) fn start(state: &mut ClusterState, by: &Identity, mut transfer: Trans
     if !has_source(state, &transfer) {
         // The scheduler then places the replicas on that node, where they wait for the data.
         let names: Vec<String> = transfer.names().map(str::to_owned).collect();
-        volumes::record_placement(state, &transfer.deployment, &names, &transfer.to);
+        mounts::record_placement(state, &transfer.deployment, &names, &transfer.to);
     }
     // One entry can begin several transfers, so ids are spaced out.
     let first = state.index << 16;
@@ -128,6 +128,19 @@ pub(super) fn cancel(state: &mut ClusterState, by: &Identity, id: u64) -> Result
             });
         }
     }
+    Ok(())
+}
+
+pub(super) fn abandon_overdue(state: &mut ClusterState, id: u64) -> Result<(), Error> {
+    let copies = &state.volume_copies;
+    let overdue = copies.overdue(state.clock).find(|(due, _)| *due == id);
+    let (_, transfer) = overdue.ok_or_else(outdated)?;
+
+    let mut reason = "it made no progress while the service was stopped".to_owned();
+    if let Some(error) = copies.last_error(transfer) {
+        reason += &format!(": {error}");
+    }
+    abandon(state, id, &reason);
     Ok(())
 }
 

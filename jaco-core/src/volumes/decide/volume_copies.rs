@@ -174,7 +174,7 @@ fn report(
             purpose,
             delay,
         } => deadlines::record_work(state, (node, deployment), volumes, *purpose, delay),
-        CopyEvent::Overdue { transfer } => deadlines::abandon_overdue(state, *transfer)?,
+        CopyEvent::Overdue { transfer } => transfers::abandon_overdue(state, *transfer)?,
         CopyEvent::Found { volume, finding } => {
             let id = VolumeId::new(deployment, volume, node);
             copy_findings::apply(state, &id, finding)?;

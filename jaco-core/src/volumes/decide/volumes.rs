@@ -1,80 +1,16 @@
-//! Records the use of volumes by replicas, and their removal or replacement by operators.
-
-use std::sync::Arc;
+//! Records the access of operators to volumes, and their removal or replacement.
 
 use super::instances::{Transition, change_history, replan, transition};
 use super::{losses, replaced_data, volume_copies};
 use crate::access::decide::events::record;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::{Phase, Replica};
-use crate::cluster::queries::volume_users::{mounted_volumes, volume_users};
+
+use crate::cluster::queries::volume_users::volume_users;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volumes::{InstanceState, VolumeAccess, VolumeId, VolumeSource};
+use crate::cluster::volumes::{InstanceState, VolumeAccess, VolumeId};
 use crate::error::{Error, ErrorCode, ErrorKind};
-use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, is_dns_label};
+use crate::id::{Identity, ReplicaId, is_dns_label};
 use crate::manifest::bounds::MAX_FILLED_VOLUMES;
-
-/// Assigns volumes of a deployment to a node.
-pub(crate) fn record_placement(
-    state: &mut ClusterState,
-    deployment: &DeploymentName,
-    names: &[String],
-    node: &NodeName,
-) {
-    for name in names {
-        transition(
-            state,
-            &VolumeId::new(deployment, name, node),
-            Transition::Placed,
-        );
-    }
-}
-
-/// Records that the container of a replica has its volumes, and the files of its binds.
-pub(crate) fn record_mounts(state: &mut ClusterState, before: &Replica, replica: &Replica) {
-    let container = &replica.observed.container_id;
-    if container.is_none()
-        || *container == before.observed.container_id
-        || replica.phase != Phase::Active
-    {
-        return;
-    }
-
-    let name = &replica.deployment;
-    let deployment = Arc::clone(&state.deployments[name]);
-    for volume in mounted_volumes(&deployment, replica) {
-        transition(
-            state,
-            &VolumeId::new(name, volume, &replica.node),
-            Transition::Mounted,
-        );
-
-        if state
-            .volume(name, volume)
-            .is_some_and(|volume| volume.source == VolumeSource::Bind)
-        {
-            change_history(state, name, volume, |history| {
-                history.files_of = Some(replica.revision);
-            });
-        }
-    }
-}
-
-/// Records that a replica used its volumes until now, so no instance on another node is newer.
-pub(super) fn record_last_use(state: &mut ClusterState, replica: &Replica) {
-    let name = &replica.deployment;
-    let Some(deployment) = state.deployments.get(name).cloned() else {
-        return;
-    };
-
-    for volume in mounted_volumes(&deployment, replica) {
-        transition(
-            state,
-            &VolumeId::new(name, volume, &replica.node),
-            Transition::Released,
-        );
-    }
-}
 
 /// Records that an operator has filled a node's volume from an archive, or has removed it.
 ///

@@ -1,6 +1,6 @@
 //! Rejects changes that would separate a service from its data, or give the data a second writer.
 
-use super::sharing;
+use super::sharing::{self, writes_data};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::queries::host_data;
 use crate::cluster::queries::lost_volumes::display_key;
@@ -8,8 +8,7 @@ use crate::cluster::state::ClusterState;
 
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName, ServiceName};
-use crate::manifest::spec::{DeploymentSpec, MountSource, Placement, ServiceSpec};
-use crate::manifest::storage::MountStorage;
+use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
 use crate::placement::volume_group::VolumeGroup;
 use crate::placement::{excluded, static_rejection};
 use crate::shell::Suggestion;
@@ -257,21 +256,6 @@ pub(crate) fn check_writers(
         return Ok(());
     };
     Err(Error::invalid("replicas", message))
-}
-
-/// Returns true for a service that writes to a named volume, a bind or to a path of the host.
-pub(super) fn writes_data(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
-    service
-        .container
-        .mounts
-        .iter()
-        .filter(|mount| !mount.read_only && mount.source != MountSource::Anonymous)
-        .any(|mount| {
-            !matches!(
-                spec.storage(service, mount),
-                MountStorage::None | MountStorage::HostResource
-            )
-        })
 }
 
 /// Returns true if two replicas would get the same data, which no other service mounts.

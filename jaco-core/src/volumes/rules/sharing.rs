@@ -1,12 +1,12 @@
 //! Rejects changes after which replicas would not see the data that their files promise.
 
-use super::data::writes_data;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
 
 use crate::id::ServiceName;
 use crate::manifest::spec::{Condition, DeploymentSpec, MountSource, ServiceSpec};
+use crate::manifest::storage::MountStorage;
 use crate::placement::excluded;
 
 /// Describes each such mistake in one service of a new revision.
@@ -141,5 +141,20 @@ fn has_run(state: &ClusterState, spec: &DeploymentSpec, services: [&ServiceName;
                     .iter()
                     .all(|name| revision.spec.services.get(*name) == spec.services.get(*name))
             })
+        })
+}
+
+/// Returns true for a service that writes to a named volume, a bind or to a path of the host.
+pub(super) fn writes_data(spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
+    service
+        .container
+        .mounts
+        .iter()
+        .filter(|mount| !mount.read_only && mount.source != MountSource::Anonymous)
+        .any(|mount| {
+            !matches!(
+                spec.storage(service, mount),
+                MountStorage::None | MountStorage::HostResource
+            )
         })
 }

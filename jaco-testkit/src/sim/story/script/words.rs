@@ -75,7 +75,7 @@ impl ProjectFeature {
             Self::MigrationJob => has(Self::Database) && !has(Self::PreStart),
             Self::StrictSchema => has(Self::PreStart),
             Self::ProjectPath => has(Self::Database) && !has(Self::HostPath),
-            Self::Unnamed => has(Self::Database) && !has_path,
+            Self::Unnamed => has(Self::Database) && !has(Self::HostPath) && !has(Self::ProjectPath),
             Self::Backup | Self::Standby => has(Self::Database) && !has(Self::HostPath),
             Self::OnUpdate => has(Self::Backup),
             Self::NoStore => has(Self::Backup) && !has(Self::OnUpdate),
