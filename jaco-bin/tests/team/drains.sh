@@ -61,7 +61,7 @@ END
     prints 'was cancelled' cat drain.log
 }
 
-# A replica that can write to a copy stops before its replacement starts.
+# The replica stops before its replacement starts.
 replacement_that_fails_fails_the_drain() {
     mkdir settings
     echo default >settings/file
@@ -75,7 +75,8 @@ services:
     network_mode: host
     stop_signal: SIGKILL
     healthcheck: {test: pidof httpd, interval: 1s}
-    volumes: ['./settings:/settings']
+    volumes: ['./settings:/settings:ro']
+    deploy: {update_config: {order: stop-first}}
 END
     jaco delete host --wait
     jaco node drain node-2

@@ -178,7 +178,7 @@ unnamed_volume_is_lost_with_a_named_one() {
     lose_volume "$(docker volume ls --quiet --filter name=jaco_mixed_app)"
 
     fails 'mixed/app:/extra is missing on node-1' jaco start mixed --wait
-    fails 'missing in Docker' jaco backup export mixed/app:/extra extra.tar.gz
+    fails 'has no volume "app:/extra"' jaco backup export mixed/app:/extra extra.tar.gz
     jaco stop mixed --wait
     lose_volume jaco_mixed_data
 

@@ -188,7 +188,8 @@ impl DataHistory {
             data.abandoned
                 .extend(transfer.from.clone().filter(|_| self.manual.contains(&id)));
             for name in transfer.names() {
-                let volume = data.volumes.entry(name.to_owned()).or_default();
+                let key = history_key(transfer.deployment.as_str(), name);
+                let volume = data.volumes.entry(key).or_default();
                 volume.stated_time = volume.stated_time.into_iter().chain(transfer.data_at).min();
                 volume.may_be_empty |= transfer.kind == TransferKind::Restore
                     && !transfer.snapshots.contains_key(name);
