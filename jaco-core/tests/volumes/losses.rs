@@ -295,6 +295,20 @@ fn old_copy_is_promoted_only_by_an_operator() {
 }
 
 #[test]
+fn removal_of_a_node_does_not_promote_a_default_copy() {
+    let (mut cluster, node, standby) = with_standby();
+    cluster.must(shop::command("", COMPOSE));
+    lose(&mut cluster, &node);
+
+    remove_node(&mut cluster, &node);
+    assert!(transfer(&cluster).is_none());
+
+    promote(&mut cluster);
+    complete(&mut cluster);
+    assert_eq!(only(&cluster, "db").node, standby);
+}
+
+#[test]
 fn promotion_points_to_a_newer_backup() {
     let (mut cluster, node, _) = with_standby();
     wait(&mut cluster, 20);

@@ -268,8 +268,8 @@ pub(crate) fn after_replacement(state: &mut ClusterState, id: &VolumeId) {
     });
 }
 
-/// Promotes the standby copies of a removed node's volumes, so that their services do not start
-/// empty, and drops the copies that the node had.
+/// Promotes the standby copies of a removed node's volumes, if their files ask for such copies, and
+/// drops the copies that the node had. A default copy waits for a person: it may lack writes.
 pub(crate) fn before_node_removal(state: &mut ClusterState, node: &Node) {
     let gone = &node.name;
     transfers::before_node_removal(state, gone);
@@ -285,7 +285,12 @@ pub(crate) fn before_node_removal(state: &mut ClusterState, node: &Node) {
             if copies.any(|(name, it)| before.volume_copies.transfer(name, it).is_some()) {
                 continue;
             }
-            if group.has_recent_standby(&before, lost_at)
+            let mut policies = group
+                .volumes
+                .keys()
+                .filter_map(|key| group.spec.policy(key));
+            if policies.any(|policy| policy.standby.is_some() && !policy.is_standby_implied)
+                && group.has_recent_standby(&before, lost_at)
                 && let Ok(transfer) = promotion(&before, &group)
             {
                 transfers::start(state, &Identity::system(), transfer);

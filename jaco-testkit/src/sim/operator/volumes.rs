@@ -95,7 +95,9 @@ impl Operator {
     pub(crate) async fn repair_volumes(&self, state: &ClusterState) {
         for deployment in state.volumes.keys() {
             for (name, record) in state.managed_volumes(deployment) {
-                let key = name.trim_start_matches(&format!("jaco_{deployment}_"));
+                let key = record
+                    .key
+                    .trim_start_matches(&format!("jaco_{deployment}_"));
                 let wanted = |node| Wanted {
                     deployment: deployment.clone(),
                     key: key.to_owned(),
