@@ -36,7 +36,7 @@ main() {
 
 unnamed_volumes() {
     unnamed_volume_is_not_replaced
-    unnamed_volume_is_lost_with_a_named_one
+    each_lost_volume_needs_a_choice
     apply_overtakes_a_delete
 }
 
@@ -168,7 +168,7 @@ unnamed_volume_is_not_replaced() {
     jaco start plain --wait
 }
 
-unnamed_volume_is_lost_with_a_named_one() {
+each_lost_volume_needs_a_choice() {
     project mixed 'services: [{name: app, placement: hosts, hosts: [node-1]}]' \
         "app: {volumes: ['data:/data', '/extra']}"
     apply
@@ -182,8 +182,12 @@ unnamed_volume_is_lost_with_a_named_one() {
     jaco stop mixed --wait
     lose_volume jaco_mixed_data
 
-    fails 'app:/extra is missing too, it then starts empty' jaco start mixed --wait
+    fails 'is missing on node-1' jaco start mixed --wait
     jaco backup import mixed/data mixed.tar.gz
+    eventually fails 'mixed/app:/extra is missing on node-1' jaco doctor
+    omits mixed-app docker ps
+
+    jaco volume remove mixed/app:/extra
     eventually prints kept jaco exec mixed/app -- ls /data
 }
 
