@@ -53,6 +53,11 @@ soak/cuts: deps release
 		JACO_BIN_DIR=$(CURDIR)/$(RELEASE) \
 		$(CARGO) test -p jaco-bin --test integration long::cuts -- --nocapture
 
+#: Kill a host under clients that write to each kind of volume (ROUNDS=50)
+soak/writers: deps
+	@JACO_SOAK_ROUNDS=$(or $(ROUNDS),50) \
+		$(CARGO) test --workspace --test integration long::lost_writers -- --nocapture
+
 #: Count elections and lost nodes while no CPU time is left (ROUNDS=10)
 soak/busy: deps release
 	@JACO_SOAK_ROUNDS=$(or $(ROUNDS),10) \

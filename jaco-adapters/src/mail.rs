@@ -22,16 +22,7 @@ pub struct SmtpMailer;
 
 #[async_trait]
 impl Mailer for SmtpMailer {
-    async fn send(&self, mail: Mail) -> Result<(), String> {
-        let rejections = self.send_to_accepted(mail).await?;
-        if rejections.is_empty() {
-            Ok(())
-        } else {
-            Err(RecipientRejection::describe_all(&rejections))
-        }
-    }
-
-    async fn send_to_accepted(&self, mail: Mail) -> Result<Vec<RecipientRejection>, String> {
+    async fn send(&self, mail: Mail) -> Result<Vec<RecipientRejection>, String> {
         deliver(mail).await.map_err(|error| error.to_string())
     }
 }

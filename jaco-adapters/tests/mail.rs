@@ -148,7 +148,7 @@ async fn rejected_recipient_does_not_stop_the_others() {
     ] {
         let (server, delivered) = rejecting_server(unknown, reply);
 
-        let rejections = SmtpMailer.send_to_accepted(mail(server)).await.unwrap();
+        let rejections = SmtpMailer.send(mail(server)).await.unwrap();
 
         assert_eq!(rejections.len(), 1, "{rejections:?}");
         assert_eq!(rejections[0].recipient, format!("{unknown}a.example"));
@@ -162,7 +162,7 @@ async fn rejected_recipient_does_not_stop_the_others() {
 async fn email_fails_if_every_recipient_is_rejected() {
     let (server, _delivered) = rejecting_server("@", "550 no such user\r\n");
 
-    let reason = SmtpMailer.send_to_accepted(mail(server)).await.unwrap_err();
+    let reason = SmtpMailer.send(mail(server)).await.unwrap_err();
 
     assert!(reason.contains("no such user"), "{reason}");
 }

@@ -64,6 +64,11 @@ fn data_that_a_service_no_longer_finds_is_a_loss() {
         ("'data:/data'", "", left),
         ("  db:", "  #", left),
         ("']", "', 'other:/data/x']", hidden),
+        (
+            "'data:/data'",
+            "{type: volume, source: data, target: /data, volume: {subpath: x}}",
+            left,
+        ),
         ("KEY", "OTHER", ""),
         ("secret", "''", ""),
         ("  db:", "  renamed:", ""),

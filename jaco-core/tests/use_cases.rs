@@ -43,6 +43,8 @@ use jaco_core::use_cases::{Offload, PlanQuery, SameThread, UseCases, variables};
 use jaco_testkit::builders::{Cluster, deployment, service};
 
 use crate::dns_records::Site;
+use crate::support::binds::run;
+use crate::support::shop::{command, running};
 use crate::support::{Project, texts};
 
 const FROM_CLUSTER: &str = "deployment: shop\nenvironment: [cluster]";
@@ -138,6 +140,24 @@ fn rollback_picks_its_target_from_the_leaders_state() {
     assert_eq!(applied.changes[0].replicas, Some([3, 2]));
     let applied = ready(roll_back(&node, &root(), &to_revision(Some(1)))).unwrap();
     assert_eq!(applied.changes[0].replicas, Some([2, 1]));
+}
+
+#[test]
+fn rollback_to_another_volume_must_be_accepted() {
+    let files = |key: &str| {
+        format!("services: {{app: {{image: a, volumes: ['{key}:/d']}}}}\nvolumes: {{{key}: {{}}}}")
+    };
+    let mut cluster = running("", &files("old"));
+    run(&mut cluster, command("", &files("new")));
+    let node = Follower::new();
+    *node.leader.lock().unwrap() = cluster.state;
+
+    let mut order = to_revision(Some(1));
+    let error = ready(roll_back(&node, &root(), &order)).unwrap_err();
+    assert_eq!(error.code, ErrorCode::LossNotAccepted);
+
+    order.accepted.subjects.insert("app".to_owned());
+    ready(roll_back(&node, &root(), &order)).unwrap();
 }
 
 #[test]

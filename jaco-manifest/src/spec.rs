@@ -103,10 +103,10 @@ impl DeploymentSpec {
             let users = self.mounting(key).filter(|(_, user)| !user.spans_nodes());
             users.count() > 1
         };
-        let is_plain = |key: &&str| self.volumes.get(*key).is_some_and(VolumeSpec::is_plain);
+        let is_on_disk = |key: &&str| self.volumes.get(*key).is_some_and(VolumeSpec::is_on_disk);
         let mounts = service.container.mounts.iter();
         let keys = mounts.filter_map(|mount| service.volume_of(mount));
-        let mut keys = keys.filter(is_plain).peekable();
+        let mut keys = keys.filter(is_on_disk).peekable();
 
         keys.peek().is_some()
             && !service.spans_nodes()

@@ -29,6 +29,20 @@ pub enum MountStorage {
 }
 
 impl VolumeSpec {
+    /// Returns true for a plain volume, and for one that stands for a disk or a path of its host.
+    pub(crate) fn is_on_disk(&self) -> bool {
+        !self.external
+            && !self.is_remote()
+            && self
+                .driver
+                .as_deref()
+                .is_none_or(|driver| driver == "local")
+            && self
+                .driver_opts
+                .get("type")
+                .is_none_or(|kind| kind != "tmpfs")
+    }
+
     fn is_remote(&self) -> bool {
         let kind = self.driver_opts.get("type");
 

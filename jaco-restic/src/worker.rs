@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use jaco_core::ports::volume_copies::{WorkerReply, WorkerStep};
 use jaco_core::ports::volume_worker::{
     JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
 };
 
-use crate::capture::{Capture, SnapshotLabel};
+use crate::capture::Capture;
 use crate::failure::{JobResult, Warnings};
 use crate::marks::MarkFolder;
 use crate::repository::{FileCalls, Repository, RepositoryFolder, prune, repair};
@@ -67,7 +66,36 @@ impl Worker {
     fn run_job(&mut self, request: &JobRequest) -> JobResult<JobOutcome> {
         let mut outcome = JobOutcome::default();
         match &request.job {
-            WorkerJob::Step(step) => outcome.reply = self.run_step(request, step)?,
+            WorkerJob::Capture {
+                origin,
+                is_still,
+                label,
+            } => {
+                self.begin_capture(request, origin)?;
+                let capture = started(&mut self.captures, request)?;
+                if *is_still {
+                    capture.read_still()?;
+                } else {
+                    capture.read_live(&self.warnings)?;
+                }
+                capture.seal(label, &self.warnings)?;
+            }
+            WorkerJob::Commit => {
+                outcome.snapshots = vec![started(&mut self.captures, request)?.commit()?];
+                self.captures.remove(&request.volume);
+            }
+            WorkerJob::List => match self.open(request) {
+                Err(failure) if failure.kind == JobFailureKind::NoRepository => {}
+                repository => outcome.snapshots = repository?.describe_snapshots()?,
+            },
+            WorkerJob::Forget(ids) => prune(&self.open(request)?, ids)?,
+            WorkerJob::Restore(id) => {
+                let place = self.place(request);
+                self.restore(request, id)?.prepare(&place)?;
+                place.switch(id, &self.warnings)?;
+            }
+            WorkerJob::Compare(id) => self.restore(request, id)?.compare(&self.place(request))?,
+            WorkerJob::Deployment(id) => outcome.deployment = self.open(request)?.deployment(id)?,
             WorkerJob::RequireRepository => {
                 self.required.insert(request.volume.clone());
                 self.open(request)?;
@@ -83,17 +111,8 @@ impl Worker {
                 outcome.is_changed = started(&mut self.captures, request)?.recheck()?;
             }
             WorkerJob::Freeze => started(&mut self.captures, request)?.freeze()?,
-            WorkerJob::Seal {
-                at,
-                is_replaced,
-                deployment,
-            } => {
-                let label = SnapshotLabel {
-                    at: *at,
-                    is_replaced: *is_replaced,
-                    deployment: deployment.as_deref(),
-                };
-                started(&mut self.captures, request)?.seal(&label, &self.warnings)?;
+            WorkerJob::Seal(label) => {
+                started(&mut self.captures, request)?.seal(label, &self.warnings)?;
             }
             WorkerJob::Prepare(id) => self.prepare(request, id)?,
             WorkerJob::Switch(id) => {
@@ -134,52 +153,6 @@ impl Worker {
             return Ok(());
         }
         self.restore(request, id)?.prepare(&place)
-    }
-
-    fn run_step(&mut self, request: &JobRequest, step: &WorkerStep) -> JobResult<WorkerReply> {
-        let mut reply = WorkerReply::default();
-        match step {
-            WorkerStep::Capture {
-                is_still,
-                at,
-                origin,
-                is_replaced,
-                deployment,
-            } => {
-                self.begin_capture(request, origin)?;
-                let capture = started(&mut self.captures, request)?;
-                if *is_still {
-                    capture.read_still()?;
-                } else {
-                    capture.read_live(&self.warnings)?;
-                }
-
-                let label = SnapshotLabel {
-                    at: *at,
-                    is_replaced: *is_replaced,
-                    deployment: deployment.as_deref(),
-                };
-                capture.seal(&label, &self.warnings)?;
-            }
-            WorkerStep::Commit => {
-                let snapshot = started(&mut self.captures, request)?.commit()?;
-                self.captures.remove(&request.volume);
-                reply.snapshots.push(snapshot);
-            }
-            WorkerStep::List => match self.open(request) {
-                Err(failure) if failure.kind == JobFailureKind::NoRepository => {}
-                repository => reply.snapshots = repository?.describe_snapshots()?,
-            },
-            WorkerStep::Forget(ids) => prune(&self.open(request)?, ids)?,
-            WorkerStep::Restore { id, .. } => {
-                let place = self.place(request);
-                self.restore(request, id)?.prepare(&place)?;
-                place.switch(id, &self.warnings)?;
-            }
-            WorkerStep::Compare(id) => self.restore(request, id)?.compare(&self.place(request))?,
-            WorkerStep::Deployment(id) => reply.deployment = self.open(request)?.deployment(id)?,
-        }
-        Ok(reply)
     }
 
     fn folder(&self, request: &JobRequest) -> RepositoryFolder {

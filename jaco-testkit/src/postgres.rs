@@ -78,8 +78,8 @@ pub fn query(host: &Host, port: u16, statement: &str) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
-/// Runs pgbench through a published port of a node.
-pub fn pgbench(host: &Host, port: u16, arguments: &[&str]) -> Result<()> {
+/// Runs pgbench through a published port of a node, and returns its report.
+pub fn pgbench(host: &Host, port: u16, arguments: &[&str]) -> Result<String> {
     let address = format!("host={} port={port} user=postgres", host.address());
     let mut pgbench = Command::new(programs()?.join("pgbench"));
     pgbench.args(arguments).arg(address);
@@ -87,5 +87,5 @@ pub fn pgbench(host: &Host, port: u16, arguments: &[&str]) -> Result<()> {
     let output = host.enter(|| pgbench.output())??;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "pgbench {arguments:?}: {stderr}");
-    Ok(())
+    Ok(String::from_utf8(output.stdout)?)
 }

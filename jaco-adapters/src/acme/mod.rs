@@ -30,6 +30,7 @@ use jaco_core::id::Domain;
 use jaco_core::ingress::certs::RenewalAdvice;
 use jaco_core::ingress::certs::dns::record_name;
 use jaco_core::ports::HostLookup;
+use jaco_core::ports::certificate_authority::Validation;
 use jaco_core::ports::certificate_authority::{
     CertificateAuthority, PlacedOrder, Progress, Refusal,
 };
@@ -49,9 +50,6 @@ const MAX_NONCE_ATTEMPTS: usize = 4;
 
 /// The only profile in which Let's Encrypt issues certificates for IP addresses.
 const ADDRESS_PROFILE: &str = "shortlived";
-
-const HTTP: &ChallengeType = &ChallengeType::Http01;
-const DNS: &ChallengeType = &ChallengeType::Dns01;
 
 /// A client that orders certificates from any ACME CA.
 pub struct AcmeAuthority {
@@ -192,26 +190,15 @@ impl CertificateAuthority for AcmeAuthority {
         created.map_err(|(error, seen)| refusal(Stage::Order, &error, &seen))
     }
 
-    async fn order(&self, credentials: &[u8], domain: &Domain) -> Result<PlacedOrder, Refusal> {
-        self.start(credentials, domain, None, HTTP).await
-    }
-
-    async fn order_again(
-        &self,
-        credentials: &[u8],
-        domain: &Domain,
-        replaced: &str,
-    ) -> Result<PlacedOrder, Refusal> {
-        self.start(credentials, domain, Some(replaced), HTTP).await
-    }
-
-    async fn order_by_dns(
+    async fn order(
         &self,
         credentials: &[u8],
         domain: &Domain,
         replaced: Option<&str>,
+        validation: Validation,
     ) -> Result<PlacedOrder, Refusal> {
-        self.start(credentials, domain, replaced, DNS).await
+        self.start(credentials, domain, replaced, challenge_type(validation))
+            .await
     }
 
     fn new_key(&self) -> Result<String, Refusal> {
@@ -224,18 +211,10 @@ impl CertificateAuthority for AcmeAuthority {
         order: &str,
         domain: &Domain,
         key: &str,
+        validation: Validation,
     ) -> Result<Progress, Refusal> {
-        self.finish(credentials, order, domain, key, HTTP).await
-    }
-
-    async fn complete_by_dns(
-        &self,
-        credentials: &[u8],
-        order: &str,
-        domain: &Domain,
-        key: &str,
-    ) -> Result<Progress, Refusal> {
-        self.finish(credentials, order, domain, key, DNS).await
+        self.finish(credentials, order, domain, key, challenge_type(validation))
+            .await
     }
 
     async fn renewal(&self, credentials: &[u8], chain: &str) -> Result<RenewalAdvice, Refusal> {
@@ -252,6 +231,13 @@ impl CertificateAuthority for AcmeAuthority {
             Err(Error::Unsupported(_)) => Ok(RenewalAdvice::None),
             Err(error) => Err(refusal(Stage::Order, &error, &seen)),
         }
+    }
+}
+
+fn challenge_type(validation: Validation) -> &'static ChallengeType {
+    match validation {
+        Validation::Http => &ChallengeType::Http01,
+        Validation::Dns => &ChallengeType::Dns01,
     }
 }
 
@@ -325,7 +311,7 @@ async fn place(
         let offered = authorization.challenge(kind.clone());
         let offered = offered.ok_or(not_offered(kind))?;
         let proof = offered.key_authorization();
-        let (token, answer) = if kind == DNS {
+        let (token, answer) = if *kind == ChallengeType::Dns01 {
             (record_name(domain), proof.dns_value())
         } else {
             (offered.token.clone(), proof.as_str().to_owned())
@@ -339,7 +325,7 @@ async fn place(
 }
 
 fn not_offered(kind: &ChallengeType) -> &'static str {
-    if kind == DNS {
+    if *kind == ChallengeType::Dns01 {
         "the CA does not offer the dns-01 challenge"
     } else {
         "the CA does not offer the http-01 challenge"

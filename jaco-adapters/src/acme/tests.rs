@@ -18,7 +18,7 @@ use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
 
 use super::error::{LastProblem, refusal};
-use super::{HTTP, OrderFailure, advance, place_renewal};
+use super::{ChallengeType, OrderFailure, advance, place_renewal};
 
 /// A fake CA that fails a challenge once it is marked as ready.
 #[derive(Default)]
@@ -116,9 +116,14 @@ async fn renewal_order_names_replaced_certificate() {
     let orders = Arc::clone(&ca.orders);
     let account = account_at(ca).await;
     for chain in [&served.pem(), "damaged"] {
-        place_renewal(&account, &"a.test".into(), Some(chain), HTTP)
-            .await
-            .unwrap();
+        place_renewal(
+            &account,
+            &"a.test".into(),
+            Some(chain),
+            &ChallengeType::Http01,
+        )
+        .await
+        .unwrap();
     }
     let orders = orders.lock();
     let replaced: Vec<_> = orders.iter().map(|it| it["replaces"].as_str()).collect();
@@ -128,8 +133,13 @@ async fn renewal_order_names_replaced_certificate() {
 #[tokio::test]
 async fn regression_failed_challenge_reports_ca_error() {
     let account = account_at(FailingCa::default()).await;
-    let Err(OrderFailure(stage, error)) =
-        advance(&account, "https://ca.test/order", &[], HTTP).await
+    let Err(OrderFailure(stage, error)) = advance(
+        &account,
+        "https://ca.test/order",
+        &[],
+        &ChallengeType::Http01,
+    )
+    .await
     else {
         panic!("the order should have failed")
     };

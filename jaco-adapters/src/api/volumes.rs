@@ -1,5 +1,6 @@
 //! The member-to-member API for volumes.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +58,12 @@ impl Volumes for VolumesService {
     async fn list(&self, _: Request<proto::VolumesRequest>) -> Reply<proto::Frame> {
         let volumes = self.0.list().await.map_err(Status::unavailable)?;
         let json = written(&volumes);
+        Ok(Response::new(proto::Frame { json }))
+    }
+
+    async fn labels(&self, request: Request<proto::VolumeRequest>) -> Reply<proto::Frame> {
+        let labels = self.0.labels(&read(&request.into_inner().id)?).await;
+        let json = written(&labels.map_err(Status::unavailable)?);
         Ok(Response::new(proto::Frame { json }))
     }
 
@@ -135,6 +142,16 @@ impl NodeVolumes for RemoteVolumes {
         let answer = client.list(proto::VolumesRequest {});
         let answer = tokio::time::timeout(LIST_TIMEOUT, answer).await;
         let answer = answer.map_err(|_| "no response".to_owned())?;
+        let frame = answer.map_err(|status| root_cause(&status))?.into_inner();
+        read(&frame.json).map_err(|status| status.message().to_owned())
+    }
+
+    async fn labels(&self, id: &VolumeId) -> Result<Option<BTreeMap<String, String>>, String> {
+        let request = proto::VolumeRequest {
+            id: written(id),
+            live: false,
+        };
+        let answer = self.client().labels(request).await;
         let frame = answer.map_err(|status| root_cause(&status))?.into_inner();
         read(&frame.json).map_err(|status| status.message().to_owned())
     }

@@ -6,9 +6,7 @@ use async_trait::async_trait;
 use futures::stream::{self, FuturesOrdered};
 use futures::{StreamExt, TryStreamExt};
 use jaco_core::ports::BackupStoreError;
-use jaco_core::ports::volume_copies::{
-    FileCall, MAX_FILE_BYTES, RepositoryFiles, VolumeWorker, WorkerReply, WorkerRequest,
-};
+use jaco_core::ports::volume_copies::{FileCall, MAX_FILE_BYTES, RepositoryFiles, VolumeWorker};
 use jaco_core::ports::volume_worker::wire::{FromDaemon, FromWorker};
 use jaco_core::ports::volume_worker::{JobFailure, JobOutcome, JobRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -30,17 +28,6 @@ pub(super) struct ContainerWorker {
 
 #[async_trait]
 impl VolumeWorker for ContainerWorker {
-    async fn run(
-        &mut self,
-        request: &WorkerRequest,
-        files: &dyn RepositoryFiles,
-    ) -> Result<WorkerReply, String> {
-        let outcome = self.perform(&request.into(), files).await;
-        outcome
-            .map(|outcome| outcome.reply)
-            .map_err(|failure| failure.message)
-    }
-
     async fn perform(&mut self, request: &JobRequest, files: &dyn RepositoryFiles) -> JobResult {
         match converse(&mut self.stream, request, files).await {
             Ok(result) => result,

@@ -61,7 +61,7 @@ async fn members_of_old_and_new_ca_accept_each_other() {
     let first_for_second = vouch(&first, &first_key, &second_key);
     let second_for_third = vouch(&second, &second_key, &third_key);
     let renewed = |cert: &str, key: &str, chain: String| {
-        let leaf = pki::renew_node(Authority { cert, key }, &old, "n1").unwrap();
+        let leaf = pki::renew_node(Authority { cert, key }, &old, "n1", None).unwrap();
         pki::TlsIdentity {
             chain: leaf + &chain + cert,
             key: old.key.clone(),

@@ -161,6 +161,30 @@ fn django_survives_bad_updates() {
 
 #[test]
 #[ignore = "needs a Debian root: make test-apps"]
+fn django_is_drained_without_a_failed_request() {
+    let bed = bed("djangodrain", 3);
+    bed.form_cluster().unwrap();
+    let mut stack = Stack::new(&bed, "django");
+    stack.add_files("uploads-in-project");
+    stack.deploy().unwrap();
+    stack.prepare();
+
+    for service in ["web", "postgres"] {
+        let node = stack.nodes_of(service).pop_first().unwrap();
+        stack.under_load(Step::Drain, |stack| {
+            stack
+                .jaco(&["node", "drain", &node, "--move-volumes"])
+                .unwrap();
+        });
+
+        assert!(!stack.nodes_of(service).contains(&node));
+        stack.jaco(&["node", "undrain", &node]).unwrap();
+    }
+    stack.finish();
+}
+
+#[test]
+#[ignore = "needs a Debian root: make test-apps"]
 fn etcd_with_three_members() {
     go_through_life("etcd");
 }

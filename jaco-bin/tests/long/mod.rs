@@ -14,6 +14,7 @@ mod forged;
 mod guides;
 mod keys;
 mod leader;
+mod lost_writers;
 mod machines;
 mod mcp;
 mod openapi;

@@ -29,6 +29,7 @@ pub enum Step {
     BadUpdate,
     DatabaseRestart,
     Scale,
+    Drain,
     HostLoss,
     DatabaseHostLoss,
 }

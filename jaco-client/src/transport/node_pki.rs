@@ -28,18 +28,9 @@ impl NodePki for MemberTls {
         ca: CertifiedKey<'_>,
         node: CertifiedKey<'_>,
         hostname: &str,
+        address: Option<&str>,
     ) -> Result<String, PkiError> {
-        pki::renew_node(authority(ca), &identity(node), hostname)
-    }
-
-    fn renew_with_address(
-        &self,
-        ca: CertifiedKey<'_>,
-        node: CertifiedKey<'_>,
-        hostname: &str,
-        address: &str,
-    ) -> Result<String, PkiError> {
-        pki::renew_with_address(authority(ca), &identity(node), hostname, Some(address))
+        pki::renew_node(authority(ca), &identity(node), hostname, address)
     }
 
     fn install(&self, cas: &str, node: CertifiedKey<'_>) -> Result<(), PkiError> {

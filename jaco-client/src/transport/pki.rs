@@ -144,20 +144,12 @@ pub fn sign_node(
     Ok((certificate.pem(), serial))
 }
 
-/// Issues a new PEM certificate for a node's current key and names.
+/// Issues a new PEM certificate for a node's current key and names, and for `address`.
 ///
 /// # Errors
 ///
 /// Fails if a key or certificate cannot be parsed.
 pub fn renew_node(
-    authority: Authority<'_>,
-    identity: &TlsIdentity,
-    hostname: &str,
-) -> Result<String, PkiError> {
-    renew_with_address(authority, identity, hostname, None)
-}
-
-pub(super) fn renew_with_address(
     authority: Authority<'_>,
     identity: &TlsIdentity,
     hostname: &str,

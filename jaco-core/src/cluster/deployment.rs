@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::failed_run::FailedRun;
 use super::image_updates::TagRecords;
+use super::migrations::MigratedData;
 use super::one_off::OneOff;
 use super::releases::ReleaseRecord;
 use super::rollout::Rollout;
@@ -69,6 +70,9 @@ pub struct Deployment {
     /// failed rollout returns to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ran_whole: Option<u64>,
+    /// The migrations that its data has had.
+    #[serde(default)]
+    pub migrated: MigratedData,
     /// The latest rollout of each service whose spec changed.
     pub rollouts: BTreeMap<ServiceName, Rollout>,
     /// The time at which each service was last held at its minimum replica count.
@@ -151,6 +155,7 @@ rows!(Deployment {
         deleting,
         counters,
         ran_whole,
+        migrated,
         rollouts,
         held,
         last_one_off,

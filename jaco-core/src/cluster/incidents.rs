@@ -168,7 +168,7 @@ pub enum ProblemKind {
     SourceFailing,
     SourceDrift,
     VolumeLost,
-    BackupNewer,
+
     DnsFailing,
     DnsConflict,
     DomainAtLostNode,

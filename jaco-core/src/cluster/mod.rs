@@ -50,6 +50,7 @@ pub(crate) mod key_records;
 pub(crate) mod lineage;
 pub mod mail;
 pub mod mesh_pool;
+pub mod migrations;
 pub mod node;
 pub mod node_findings;
 pub mod occupied_ports;

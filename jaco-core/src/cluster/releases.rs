@@ -15,10 +15,11 @@
 //! | 4 | apply, which fails | 4 | 2 |
 //! | 5 | rollback to 3 | 2 | 1 |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::migrations::MigrationVersion;
 use crate::id::{Identity, ServiceName, SpecHash};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
@@ -41,12 +42,8 @@ pub(crate) struct ReleaseRecord {
     /// The outcome of the release, up to the time at which this revision was replaced.
     pub(crate) outcome: ReleaseOutcome,
     pub(crate) sizes: ServiceSizes,
-    /// The services whose migrations must not run, because the data has had later ones.
-    pub(crate) overtaken: BTreeSet<ServiceName>,
-    /// True if the data lacks the jobs of this release, so that a rollback to it runs them.
-    pub(crate) lacks_jobs: bool,
-    /// The time at which each migration job has passed. The job's replica may be from a later run.
-    pub(crate) jobs_passed_at: BTreeMap<ServiceName, Timestamp>,
+    /// The version of each job, and of each service with `pre_start`.
+    pub(crate) migrations: BTreeMap<ServiceName, MigrationVersion>,
     /// The image that each service with data has run on since the last healthy revision.
     pub(crate) upgraded: BTreeMap<ServiceName, String>,
     /// True from an operator's return to other files until the next apply.

@@ -84,10 +84,7 @@ pub(crate) struct HookRun {
     /// The time for which its container ran.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) millis: Option<u64>,
-    /// The time at which it last passed. Copies of the data from before then lack it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) passed_at: Option<Timestamp>,
-    /// True if it must run although its version has served, because its data was replaced.
+    /// True for a `verify` that must run although its version has served, after a restore.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_outstanding: bool,
 }
@@ -126,13 +123,6 @@ impl HookRun {
 
     pub(crate) fn has_passed(&self) -> bool {
         self.outcome == Some(Ok(()))
-    }
-
-    /// Records that the data lacks this step, and that it has no container yet.
-    pub(crate) fn mark_outstanding(&mut self) {
-        self.outcome = Some(Err("its data was replaced".to_owned()));
-        self.number = 0;
-        self.is_outstanding = true;
     }
 }
 

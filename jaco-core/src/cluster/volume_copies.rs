@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::backup::destination::Destination;
 use super::backup::schedule::BackupFailure;
 use super::copy_delays::{CopyDelay, CopyPurpose};
+use super::migrations::MigrationMarks;
 use super::restore_options::RestoreOptions;
 use super::rows::rows;
 use crate::error::{Error, ErrorCode};
@@ -87,6 +88,9 @@ pub struct VolumeSnapshot {
     pub origin: String,
     /// True if it holds the data that a restore replaced.
     pub is_replaced: bool,
+    /// The migrations that its data has had.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub migrations: MigrationMarks,
 }
 
 /// The copy of a volume on a second node.
@@ -143,6 +147,9 @@ pub struct Transfer {
     pub options: RestoreOptions,
     /// The time of the oldest of these snapshots, unless the data is current.
     pub data_at: Option<Timestamp>,
+    /// The marks of these snapshots, by volume.
+    #[serde(default)]
+    pub migrations: BTreeMap<String, MigrationMarks>,
     /// The latest failure of the current stage.
     pub failure: Option<BackupFailure>,
     /// The time at which the transfer is abandoned, so that its stopped services resume. Progress
@@ -373,6 +380,21 @@ impl Transfer {
     /// Returns the Docker names of the volumes.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.volumes.values().map(|it| it.engine_name.as_str())
+    }
+
+    /// Returns the transfer with a snapshot to load for each of some volumes.
+    pub(crate) fn loading<'a>(
+        mut self,
+        snapshots: impl IntoIterator<Item = (&'a str, &'a VolumeSnapshot)>,
+    ) -> Self {
+        for (volume, snapshot) in snapshots {
+            self.snapshots
+                .insert(volume.to_owned(), snapshot.id.clone());
+            self.migrations
+                .insert(volume.to_owned(), snapshot.migrations.clone());
+            self.data_at = self.data_at.into_iter().chain([snapshot.at]).min();
+        }
+        self
     }
 
     /// Returns true if the transfer overwrites the volumes where they are.

@@ -61,6 +61,9 @@ pub enum VolumeSource {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     pub state: InstanceState,
+    /// The index of the state at which it was recorded.
+    #[serde(default)]
+    pub first_used: u64,
     /// The index of the state at which it was used last.
     pub last_used: u64,
 }

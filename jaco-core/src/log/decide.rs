@@ -58,6 +58,7 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 use crate::members::decide::{imports, keys, membership, node_findings};
 use crate::network::decide::networks;
+use crate::volumes::decide::migrations;
 use crate::volumes::decide::{
     backups, compose_origin, hooks, host_data, losses, mounts, names, records, update_data,
     volume_copies, volumes,
@@ -473,12 +474,17 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
         if hooks::record_outcome(state, changed, &replica) {
             updates::fail_late_stages(state, changed);
         }
+        let is_migration = migrations::record_progress(changed, &before, &replica);
         lifecycle::settle_jobs(changed);
         releases::record_upgrade(state, changed, &replica);
-        releases::record_late_job(changed, &before, &replica);
+
         state
             .deployments
             .insert(seen.deployment.clone(), deployment);
+        // It may have passed on volumes that a later revision has left.
+        if is_migration {
+            migrations::catch_up(state, &seen.deployment);
+        }
         names::record_unnamed(state, &replica);
         mounts::record_mounts(state, &before, &replica);
         host_data::after_observation(state, &before, &replica);

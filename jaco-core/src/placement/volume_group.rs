@@ -186,7 +186,7 @@ impl<'a> VolumeGroup<'a> {
         let service = data.service;
         let path = data.path;
         Some(match data.place {
-            DataPlace::UnnamedVolume => format!(
+            DataPlace::OwnVolume => format!(
                 "each replica of {service} has its own volume at {path}, which cannot change its \
                  node; name it, or list its path as disposable"
             ),

@@ -2,13 +2,11 @@
 
 use async_trait::async_trait;
 
-use crate::cluster::certs::{AccountKey, Challenge, Stage};
+use crate::cluster::certs::{AccountKey, Challenge};
 use crate::id::Domain;
 use crate::ingress::certs::{Leaf, RenewalAdvice};
 
 pub use crate::ingress::certs::refusal::Refusal;
-
-const NO_DNS: &str = "this ACME client does not support the dns-01 challenge";
 
 /// A client for any ACME directory. Methods do not retry after a rejection, and return within
 /// minutes. Dropping a future does not undo its effects at the CA.
@@ -17,31 +15,15 @@ pub trait CertificateAuthority: Send + Sync + 'static {
     /// Creates an account and agrees to the CA's terms. The returned credentials are secret.
     async fn register(&self, account: &AccountKey) -> Result<Vec<u8>, Refusal>;
 
-    /// Places an order for one domain.
-    async fn order(&self, credentials: &[u8], domain: &Domain) -> Result<PlacedOrder, Refusal>;
-
-    /// Places an order that replaces the chain `replaced` of the same account. Some CAs exempt such
-    /// orders from their rate limits.
-    async fn order_again(
-        &self,
-        credentials: &[u8],
-        domain: &Domain,
-        replaced: &str,
-    ) -> Result<PlacedOrder, Refusal> {
-        let _ = replaced;
-        self.order(credentials, domain).await
-    }
-
-    /// Places an order that is validated by DNS-01. `replaced` is as for [`Self::order_again`].
-    async fn order_by_dns(
+    /// Places an order for one domain. `replaced` is the chain of the same account that it renews:
+    /// some CAs exempt such orders from their rate limits.
+    async fn order(
         &self,
         credentials: &[u8],
         domain: &Domain,
         replaced: Option<&str>,
-    ) -> Result<PlacedOrder, Refusal> {
-        let _ = (credentials, domain, replaced);
-        Err(Refusal::new(Stage::Order, NO_DNS))
-    }
+        validation: Validation,
+    ) -> Result<PlacedOrder, Refusal>;
 
     /// Generates a PEM private key for a certificate.
     fn new_key(&self) -> Result<String, Refusal>;
@@ -54,22 +36,18 @@ pub trait CertificateAuthority: Send + Sync + 'static {
         order: &str,
         domain: &Domain,
         key: &str,
+        validation: Validation,
     ) -> Result<Progress, Refusal>;
-
-    /// Resumes an order from [`Self::order_by_dns`], as [`Self::complete`] does.
-    async fn complete_by_dns(
-        &self,
-        credentials: &[u8],
-        order: &str,
-        domain: &Domain,
-        key: &str,
-    ) -> Result<Progress, Refusal> {
-        let _ = (credentials, order, domain, key);
-        Err(Refusal::new(Stage::Validation, NO_DNS))
-    }
 
     /// Asks the CA when the certificate should be renewed.
     async fn renewal(&self, credentials: &[u8], chain: &str) -> Result<RenewalAdvice, Refusal>;
+}
+
+/// The way in which a CA checks the control of a domain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Validation {
+    Http,
+    Dns,
 }
 
 /// An order that a CA accepted.

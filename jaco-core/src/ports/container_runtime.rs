@@ -40,10 +40,7 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     async fn has_image(&self, image: &str) -> Result<bool, RuntimeError>;
 
     /// Returns the paths of the volumes that an image declares.
-    async fn image_volumes(&self, image: &str) -> Result<Vec<String>, RuntimeError> {
-        let _ = image;
-        Ok(Vec::new())
-    }
+    async fn image_volumes(&self, image: &str) -> Result<Vec<String>, RuntimeError>;
 
     /// Lists the engine-named volumes of containers that predate JACO naming all volumes.
     async fn engine_volumes(&self, cluster: &ClusterId) -> Result<Vec<EngineVolume>, RuntimeError> {
@@ -91,20 +88,11 @@ pub trait ContainerRuntime: Send + Sync + 'static {
 
     /// Lists the images that have a tag with this prefix, or all for an empty one. Archives may
     /// leave out their layers. `None` means that the engine needs complete archives.
-    async fn image_layers(&self, _prefix: &str) -> Result<Option<Vec<LayeredImage>>, RuntimeError> {
-        Ok(None)
-    }
+    async fn image_layers(&self, prefix: &str) -> Result<Option<Vec<LayeredImage>>, RuntimeError>;
 
     /// Exports an image without its first `skipped` layers.
-    async fn export_image(
-        &self,
-        _name: &str,
-        _skipped: usize,
-    ) -> Result<ExportedImage, RuntimeError> {
-        Err(RuntimeError::Refused(
-            "this engine cannot export images".to_owned(),
-        ))
-    }
+    async fn export_image(&self, name: &str, skipped: usize)
+    -> Result<ExportedImage, RuntimeError>;
 
     /// Builds an image from a tar archive of its context. Dropping the call cancels the build.
     async fn build_image(
@@ -162,9 +150,7 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     }
 
     /// Returns the ID or the name of the container whose network this one was created in, if any.
-    async fn network_owner(&self, _container_id: &str) -> Result<Option<String>, RuntimeError> {
-        Ok(None)
-    }
+    async fn network_owner(&self, container_id: &str) -> Result<Option<String>, RuntimeError>;
 
     /// Returns the CPU and memory counters of a running container.
     async fn usage(&self, container_id: &str) -> Result<Counters, RuntimeError>;
@@ -179,10 +165,7 @@ pub trait ContainerRuntime: Send + Sync + 'static {
         &self,
         container_id: &str,
         last_read: LastRead<'_>,
-    ) -> Result<(), RuntimeError> {
-        last_read.await;
-        self.remove(container_id).await
-    }
+    ) -> Result<(), RuntimeError>;
 
     /// Subscribes to changes of the cluster's containers. The subscription is active on return.
     async fn watch(&self, cluster: &ClusterId) -> Result<Box<dyn RuntimeEvents>, RuntimeError>;

@@ -6,8 +6,6 @@ use async_trait::async_trait;
 
 use crate::ingress::dns_records::{RecordSet, RecordSetChange};
 
-const UNSUPPORTED: &str = "this provider cannot manage address records";
-
 /// A client that changes the records of one zone. Names are fully qualified, without a final dot.
 /// Changes return within minutes, and do not wait for propagation.
 #[async_trait]
@@ -22,16 +20,12 @@ pub trait DnsProvider: Send + Sync + 'static {
     /// include other names, and may split a set into several.
     async fn record_sets(
         &self,
-        _names: &BTreeSet<String>,
-    ) -> Result<Vec<RecordSet>, DnsProviderError> {
-        Err(DnsProviderError::new(UNSUPPORTED))
-    }
+        names: &BTreeSet<String>,
+    ) -> Result<Vec<RecordSet>, DnsProviderError>;
 
     /// Replaces a set without leaving it empty in between. Where the provider allows, it fails if
     /// the set has changed since it was read.
-    async fn replace(&self, _change: &RecordSetChange) -> Result<(), DnsProviderError> {
-        Err(DnsProviderError::new(UNSUPPORTED))
-    }
+    async fn replace(&self, change: &RecordSetChange) -> Result<(), DnsProviderError>;
 }
 
 /// A failed change to a zone. The message is shown to operators and contains no credentials.

@@ -13,9 +13,7 @@ pub trait DnsResponder: Send + Sync + 'static {
 
     /// Returns true if an address was in an answer within the last
     /// [`TTL`](crate::discovery::TTL), so a client may still have it cached.
-    fn was_named(&self, _address: Ipv4Addr) -> bool {
-        false
-    }
+    fn was_named(&self, address: Ipv4Addr) -> bool;
 
     /// Returns true if the firewall must lead queries to
     /// [`RESPONDER_PORT`](crate::network::firewall::dns::RESPONDER_PORT).

@@ -29,19 +29,15 @@ pub trait GitClient: Send + Sync + 'static {
     /// Returns none unless `known` is a recent ancestor of the head.
     async fn fetch_between(
         &self,
-        _source: &GitSource,
-        _credential: Option<&[u8]>,
-        _known: &str,
-    ) -> Result<Vec<Box<dyn CommitFiles>>, SourceFailure> {
-        Ok(Vec::new())
-    }
+        source: &GitSource,
+        credential: Option<&[u8]>,
+        known: &str,
+    ) -> Result<Vec<Box<dyn CommitFiles>>, SourceFailure>;
 
     /// Streams [`CommitFiles::write_context`], or returns `None` if this client cannot.
     fn pack(
         &self,
-        _commit: Arc<dyn CommitFiles>,
-        _context: CommitContext,
-    ) -> Option<Box<dyn Archive>> {
-        None
-    }
+        commit: Arc<dyn CommitFiles>,
+        context: CommitContext,
+    ) -> Option<Box<dyn Archive>>;
 }

@@ -16,14 +16,8 @@ pub trait HostLookup: Send + Sync + 'static {
 
     /// Returns the end of the chain of CNAME records at a name, in lower case and without a final
     /// dot. Returns `None` if there is no such record, or no resolver responds.
-    async fn alias_target(&self, name: &str) -> Option<String> {
-        let _ = name;
-        None
-    }
+    async fn alias_target(&self, name: &str) -> Option<String>;
 
     /// Returns true if one of the name's authoritative servers responds without this TXT value.
-    async fn lacks_text(&self, name: &str, value: &str) -> bool {
-        let _ = (name, value);
-        false
-    }
+    async fn lacks_text(&self, name: &str, value: &str) -> bool;
 }

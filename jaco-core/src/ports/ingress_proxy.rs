@@ -42,9 +42,7 @@ pub trait IngressProxy: Send + Sync + 'static {
     }
 
     /// Returns the requests and connections in progress to a replica that has left the table.
-    fn in_flight(&self, _replica: &ReplicaId) -> InFlight {
-        InFlight::default()
-    }
+    fn in_flight(&self, replica: &ReplicaId) -> InFlight;
 
     /// Returns the address and error of each listener that failed to open.
     fn failed_listeners(&self) -> Vec<(String, String)>;
@@ -59,9 +57,7 @@ pub trait IngressProxy: Send + Sync + 'static {
     }
 
     /// Returns the responses of deployments that are being updated, since the last call.
-    fn take_response_samples(&self) -> ResponseSamples {
-        ResponseSamples::default()
-    }
+    fn take_response_samples(&self) -> ResponseSamples;
 
     /// Returns what clients have used of their rate limits here since the last call.
     fn take_rate_usage(&self) -> Vec<RateUsage> {

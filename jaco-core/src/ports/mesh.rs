@@ -26,7 +26,5 @@ pub trait Mesh: Send + Sync + 'static {
     async fn remove(&self, key: MeshKey) -> Result<(), HostError>;
 
     /// Deletes the interface with its key, peers and routes, which can outlive the daemon.
-    async fn delete(&self) -> Result<(), HostError> {
-        Ok(())
-    }
+    async fn delete(&self) -> Result<(), HostError>;
 }

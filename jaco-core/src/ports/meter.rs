@@ -27,5 +27,5 @@ pub trait Meter: Send + Sync + 'static {
     fn record(&self, measured: Measured);
 
     /// Records how long a token's revocation took to reach this node.
-    fn record_revocation(&self, _revoked_at: Timestamp) {}
+    fn record_revocation(&self, revoked_at: Timestamp);
 }

@@ -15,6 +15,7 @@ pub mod container_runtime;
 pub mod control_plane;
 pub mod dns_provider;
 pub mod dns_responder;
+mod file_calls;
 pub mod firewall;
 pub mod floating_address;
 pub mod git;
@@ -37,7 +38,6 @@ pub mod volume_store;
 pub mod volume_worker;
 pub mod web_probe;
 pub mod webhook;
-mod worker_steps;
 
 pub use crate::manifest::project_files;
 pub use crate::random::Ids;

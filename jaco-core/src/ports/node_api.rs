@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use super::container_exec::ContainerExec;
 use super::container_logs::{ContainerLogs, LogLine};
 use super::container_runtime::{Archive, ExportedImage, ImageEvents, RuntimeError};
-use super::volume_copies::{RepositoryFiles, no_repositories};
+use super::volume_copies::RepositoryFiles;
 use super::volume_store::NodeVolumes;
 use crate::health::view::usage_history::DiskUsage;
 use crate::id::Domain;
@@ -31,14 +31,10 @@ pub trait NodeApi: Send + Sync + 'static {
     fn logs(&self) -> &dyn ContainerLogs;
 
     /// Lists the segments in the node's log archive that match a filter.
-    async fn log_segments(&self, _filter: &SegmentFilter) -> Result<Vec<LogSegment>, NodeError> {
-        Ok(Vec::new())
-    }
+    async fn log_segments(&self, filter: &SegmentFilter) -> Result<Vec<LogSegment>, NodeError>;
 
     /// Returns the lines of an archived segment, without the first `skip`.
-    async fn segment_lines(&self, _id: &str, _skip: usize) -> Result<Vec<LogLine>, NodeError> {
-        Err(NodeError::NotFound)
-    }
+    async fn segment_lines(&self, id: &str, skip: usize) -> Result<Vec<LogLine>, NodeError>;
 
     /// Returns the latest slow requests that the node's ingress has served.
     async fn slow_requests(&self) -> Result<Vec<SlowRequest>, NodeError> {
@@ -51,9 +47,7 @@ pub trait NodeApi: Send + Sync + 'static {
     }
 
     /// Returns the responses of deployments that are being updated, since the last call.
-    async fn take_response_samples(&self) -> Result<ResponseSamples, NodeError> {
-        Ok(ResponseSamples::default())
-    }
+    async fn take_response_samples(&self) -> Result<ResponseSamples, NodeError>;
 
     /// Returns access to the processes in the node's containers.
     fn containers(&self) -> &dyn ContainerExec;
@@ -62,9 +56,7 @@ pub trait NodeApi: Send + Sync + 'static {
     fn volumes(&self) -> Arc<dyn NodeVolumes>;
 
     /// Returns access to the repositories that the node keeps for standby copies and moves.
-    fn repositories(&self) -> Arc<dyn RepositoryFiles> {
-        no_repositories()
-    }
+    fn repositories(&self) -> Arc<dyn RepositoryFiles>;
 
     /// Lists the node's images. With `prune`, removes the unused ones and lists only those.
     async fn images(&self, prune: bool) -> Result<Vec<ImageRow>, NodeError>;
@@ -74,16 +66,10 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Lists the images that have a tag with this prefix, or all for an empty one. `None` means
     /// that the node needs complete archives.
-    async fn image_layers(&self, _prefix: &str) -> Result<Option<Vec<LayeredImage>>, NodeError> {
-        Ok(None)
-    }
+    async fn image_layers(&self, prefix: &str) -> Result<Option<Vec<LayeredImage>>, NodeError>;
 
     /// Exports an image without its first `skipped` layers.
-    async fn export_image(&self, _name: &str, _skipped: usize) -> Result<ExportedImage, NodeError> {
-        Err(NodeError::Failed(
-            "this node cannot export images".to_owned(),
-        ))
-    }
+    async fn export_image(&self, name: &str, skipped: usize) -> Result<ExportedImage, NodeError>;
 
     /// Builds an image from a tar archive of its context.
     async fn build_image(

@@ -29,24 +29,14 @@ pub trait NodePki: Send + Sync + 'static {
     /// Creates a CA and cross-signs it with the current one.
     fn new_ca(&self, cluster: &str, current: CertifiedKey<'_>) -> Result<SuccessorCa, PkiError>;
 
-    /// Issues a new certificate for a node's existing key and names.
+    /// Issues a new certificate for a node's existing key and names, and for `address`.
     fn renew(
         &self,
         ca: CertifiedKey<'_>,
         node: CertifiedKey<'_>,
         hostname: &str,
+        address: Option<&str>,
     ) -> Result<String, PkiError>;
-
-    /// Issues a certificate like [`Self::renew`] that is also valid for `address`.
-    fn renew_with_address(
-        &self,
-        ca: CertifiedKey<'_>,
-        node: CertifiedKey<'_>,
-        hostname: &str,
-        _address: &str,
-    ) -> Result<String, PkiError> {
-        self.renew(ca, node, hostname)
-    }
 
     /// Uses these CAs and this certificate for new connections. Changes nothing on failure.
     fn install(&self, cas: &str, node: CertifiedKey<'_>) -> Result<(), PkiError>;

@@ -12,7 +12,7 @@ use super::{BackupStoreError, RuntimeError};
 use crate::manifest::host_access::Granted;
 use crate::manifest::spec::VolumeSpec;
 
-pub use super::worker_steps::{FileCall, WorkerReply, WorkerRequest, WorkerStep};
+pub use super::file_calls::FileCall;
 pub use crate::cluster::engine::VolumeCheck;
 
 pub use crate::volumes::store::FileListing;
@@ -49,28 +49,12 @@ pub trait RepositoryFiles: Send + Sync + 'static {
 /// A running worker. Dropping it ends the worker.
 #[async_trait]
 pub trait VolumeWorker: Send {
-    /// Runs a step, serving the worker's file calls from `files`.
-    async fn run(
-        &mut self,
-        request: &WorkerRequest,
-        files: &dyn RepositoryFiles,
-    ) -> Result<WorkerReply, String>;
-
-    /// Runs a job, serving the worker's file calls from `files`. By default, only steps succeed.
+    /// Runs a job, serving the worker's file calls from `files`.
     async fn perform(
         &mut self,
         request: &JobRequest,
         files: &dyn RepositoryFiles,
-    ) -> Result<JobOutcome, JobFailure> {
-        let unsupported = || JobFailure::other("this worker runs only steps");
-        let step = request.to_step().ok_or_else(unsupported)?;
-        let reply = self.run(&step, files).await.map_err(JobFailure::other)?;
-
-        Ok(JobOutcome {
-            reply,
-            ..JobOutcome::default()
-        })
-    }
+    ) -> Result<JobOutcome, JobFailure>;
 
     /// Gives the worker a high CPU weight while a service waits for it, or its low one again.
     async fn set_urgent(&mut self, _is_urgent: bool) {}
@@ -103,17 +87,14 @@ pub trait VolumeHelpers: Send + Sync + 'static {
     -> Result<(i64, String), RuntimeError>;
 
     /// Runs a command that fills the empty `volume` from the volume `source`, which it finds at
-    /// `source_path`. Returns its exit code and the end of its output. By default, it is refused.
+    /// `source_path`. Returns its exit code and the end of its output.
     async fn derive_volume(
         &self,
-        _volume: &str,
-        _command: &VolumeCheck,
-        _source: &str,
-        _source_path: &str,
-    ) -> Result<(i64, String), RuntimeError> {
-        let reason = "this runtime cannot fill one volume from another";
-        Err(RuntimeError::Refused(reason.to_owned()))
-    }
+        volume: &str,
+        command: &VolumeCheck,
+        source: &str,
+        source_path: &str,
+    ) -> Result<(i64, String), RuntimeError>;
 
     /// Returns true if a container other than a helper runs on a volume.
     async fn is_in_use(&self, volume: &str) -> Result<bool, RuntimeError>;
@@ -123,25 +104,4 @@ pub trait VolumeHelpers: Send + Sync + 'static {
 
     /// Returns the time since the host started.
     fn uptime(&self) -> Result<Duration, RuntimeError>;
-
-    /// Sets the uptime at which the containers on each volume are killed. The daemon uses
-    /// [`super::volume_guard::VolumeGuard`] instead, which knows whose volume it is.
-    async fn fence(&self, _deadlines: &BTreeMap<String, Duration>) -> Result<(), RuntimeError> {
-        let reason = "a lease must name its deployment";
-        Err(RuntimeError::Refused(reason.to_owned()))
-    }
-}
-
-/// The repositories of a node that accepts none.
-struct NoRepositories;
-
-#[async_trait]
-impl RepositoryFiles for NoRepositories {
-    async fn call(&self, _: &FileCall, _: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
-        Err(BackupStoreError::NotFound)
-    }
-}
-
-pub(super) fn no_repositories() -> Arc<dyn RepositoryFiles> {
-    Arc::new(NoRepositories)
 }

@@ -20,15 +20,10 @@ pub trait VolumeStore: Send + Sync + 'static {
     async fn list(&self, cluster: &ClusterId) -> Result<Vec<LocalVolume>, RuntimeError>;
 
     /// Returns the names of the volumes without labels.
-    async fn unlabelled(&self) -> Result<Vec<String>, RuntimeError> {
-        Ok(Vec::new())
-    }
+    async fn unlabelled(&self) -> Result<Vec<String>, RuntimeError>;
 
     /// Returns the labels of a volume, or `None` if it does not exist.
-    async fn labels(&self, _name: &str) -> Result<Option<BTreeMap<String, String>>, RuntimeError> {
-        let reason = "this engine cannot inspect volumes";
-        Err(RuntimeError::Refused(reason.to_owned()))
-    }
+    async fn labels(&self, name: &str) -> Result<Option<BTreeMap<String, String>>, RuntimeError>;
 
     /// Returns a lasting name for the disk that is mounted at a volume's directory, if one is.
     async fn own_disk(&self, _name: &str) -> Result<Option<String>, RuntimeError> {
@@ -50,9 +45,7 @@ pub trait VolumeStore: Send + Sync + 'static {
 
     /// Returns the modification time of a volume's directory, if that is empty, or the zero time if
     /// it is gone.
-    async fn empty_since(&self, _name: &str) -> Result<Option<Timestamp>, RuntimeError> {
-        Ok(None)
-    }
+    async fn empty_since(&self, name: &str) -> Result<Option<Timestamp>, RuntimeError>;
 
     /// Unpacks an archive into a volume. After an error, the volume may hold part of it.
     async fn fill(&self, name: &str, archive: Box<dyn Archive>) -> Result<(), RuntimeError>;
@@ -103,6 +96,9 @@ pub trait VolumeEntries: Send + Sync {
 pub trait NodeVolumes: Send + Sync + 'static {
     /// Lists the volumes of the cluster's deployments.
     async fn list(&self) -> Result<Vec<LocalVolume>, String>;
+
+    /// Returns the labels of a Docker volume of any owner, or `None` if it does not exist.
+    async fn labels(&self, id: &VolumeId) -> Result<Option<BTreeMap<String, String>>, String>;
 
     /// Returns the contents of a volume as an archive: those of a snapshot, unless `live` is set.
     async fn read(&self, id: &VolumeId, live: bool) -> Result<Box<dyn Archive>, String>;

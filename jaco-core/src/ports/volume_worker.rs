@@ -2,19 +2,39 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::worker_steps::{FileCall, WorkerReply, WorkerRequest, WorkerStep};
+use super::file_calls::FileCall;
+use crate::cluster::migrations::MigrationMarks;
+use crate::cluster::volume_copies::VolumeSnapshot;
 use crate::manifest::bind_facts::FileOwners;
 use crate::time::Timestamp;
 
 /// A job of a worker, on the repository and the mount of one volume. Strings are snapshot IDs.
 ///
 /// A snapshot of running containers takes `Draft`, `Recheck`, `Freeze` if anything has changed,
-/// `Seal` and [`WorkerStep::Commit`]. A restore takes `Prepare` and `Switch`.
+/// `Seal` and `Commit`. A restore takes `Prepare` and `Switch`.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WorkerJob {
-    /// Runs one of the released steps.
-    Step(WorkerStep),
+    /// Uploads what has changed in one pass, as an unpublished snapshot.
+    Capture {
+        /// The cluster that takes the snapshot.
+        origin: String,
+        /// If true, fails unless the files stay unchanged throughout.
+        is_still: bool,
+        label: SnapshotLabel,
+    },
+    /// Publishes the last snapshot that was captured or sealed, and returns it.
+    Commit,
+    /// Returns all snapshots.
+    List,
+    /// Removes snapshots, and the data that only they used.
+    Forget(Vec<String>),
+    /// Makes the volume equal to a snapshot, like `Prepare` and `Switch`.
+    Restore(String),
+    /// Reads the volume back, and fails unless it is equal to a snapshot.
+    Compare(String),
+    /// Returns `deployment.json` of a snapshot.
+    Deployment(String),
     /// Fails unless the repository exists and the password opens it. From then on, this worker does
     /// not create the repository.
     RequireRepository,
@@ -31,12 +51,7 @@ pub enum WorkerJob {
     /// Saves on the local disk what has changed since the draft. The containers must be paused.
     Freeze,
     /// Uploads what `Freeze` has saved, and turns the draft into an unpublished snapshot.
-    Seal {
-        at: Timestamp,
-        is_replaced: bool,
-        /// The contents of `deployment.json`.
-        deployment: Option<String>,
-    },
+    Seal(SnapshotLabel),
     /// Unpacks a snapshot next to the volume's data, writes it to disk and verifies it. Reuses the
     /// tree that was prepared before. Needs a writable mount.
     Prepare(String),
@@ -65,6 +80,17 @@ pub enum WorkerJob {
     /// Marks a generation next to the volume's data, or with `None` only reads the mark into
     /// [`JobOutcome::generation`]. `Switch` and `Overwrite` remove the mark.
     Mark(Option<Timestamp>),
+}
+
+/// The description that is stored with a snapshot.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct SnapshotLabel {
+    pub at: Timestamp,
+    /// True if a restore is about to replace the data.
+    pub is_replaced: bool,
+    pub migrations: MigrationMarks,
+    /// The contents of `deployment.json`.
+    pub deployment: Option<String>,
 }
 
 /// The contract with the helper that prints a folder for an import. Unlike Docker's archives, its
@@ -107,39 +133,15 @@ impl JobRequest {
             job,
         }
     }
-
-    /// Returns the request as one for a step, if its job is a step.
-    pub(super) fn to_step(&self) -> Option<WorkerRequest> {
-        let WorkerJob::Step(step) = &self.job else {
-            return None;
-        };
-
-        Some(WorkerRequest {
-            deployment: self.deployment.clone(),
-            volume: self.volume.clone(),
-            password: self.password.clone(),
-            is_shared: self.is_shared,
-            step: step.clone(),
-        })
-    }
-}
-
-impl From<&WorkerRequest> for JobRequest {
-    fn from(request: &WorkerRequest) -> Self {
-        let job = WorkerJob::Step(request.step.clone());
-
-        Self {
-            is_shared: request.is_shared,
-            ..Self::new(&request.deployment, &request.volume, &request.password, job)
-        }
-    }
 }
 
 /// The result of a job.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct JobOutcome {
-    /// The result of a step.
-    pub reply: WorkerReply,
+    /// The result of `Commit` or `List`.
+    pub snapshots: Vec<VolumeSnapshot>,
+    /// The result of `Deployment`.
+    pub deployment: String,
     /// The result of `Recheck`.
     pub is_changed: bool,
 

@@ -55,7 +55,10 @@ fn is_ready(deployment: &Deployment, record: &UpdateRecord, run: &HookRun) -> bo
     }
 
     match run.kind {
-        HookKind::PreStart if run.is_outstanding && !has_its_data(deployment, &run.service) => {
+        HookKind::PreStart
+            if deployment.has_lost_migration(&run.service)
+                && !has_its_data(deployment, &run.service) =>
+        {
             false
         }
         // Services that share an anchor have the same migration, which must not race with itself.

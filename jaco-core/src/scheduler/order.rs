@@ -48,7 +48,7 @@ pub(crate) fn stage_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<
 
     let changed = spec.services.iter().filter(|(name, service)| {
         let old = deployment.spec().services.get(*name);
-        let may_be_skipped = deployment.release().overtaken.contains(*name)
+        let may_be_skipped = deployment.is_overtaken(name)
             && old.is_some_and(|old| old.container.image == service.container.image);
 
         !service.pre_start.is_empty()

@@ -94,17 +94,24 @@ pub(super) fn original<'a>(
         return None;
     }
 
-    let has_data = |replica: &Replica| {
-        spec.local_volumes(service)
-            .any(|volume| state.holds(&spec.name, volume, &replica.node))
+    // The replicas of a service that was global have no seniority.
+    let oldest_volume = |replica: &Replica| {
+        let volumes = spec
+            .local_volumes(service)
+            .filter_map(|name| state.volume(&spec.name, name));
+        volumes
+            .filter_map(|volume| volume.instances.get(&replica.node))
+            .filter(|instance| instance.state.is_held())
+            .map(|instance| instance.first_used)
+            .min()
     };
     replicas
         .iter()
         .copied()
-        .filter(|replica| has_data(replica))
+        .filter(|replica| oldest_volume(replica).is_some())
         .filter(|replica| {
             let node = state.nodes.get(&replica.node);
             node.is_some_and(|node| excluded(node, service).is_none())
         })
-        .min_by_key(|replica| lineage.seniority(replica))
+        .min_by_key(|replica| (oldest_volume(replica), lineage.seniority(replica)))
 }

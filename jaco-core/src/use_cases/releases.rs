@@ -15,7 +15,7 @@ use crate::cluster::update_action::UpdateAction;
 use crate::cluster::variables::VariableChange;
 use crate::cluster::{ClusterState, Command};
 use crate::deployments::rollouts::report::unstoppable_steps;
-use crate::deployments::rollouts::rollback_plan::{check_protection, choose_target};
+use crate::deployments::rollouts::rollback_plan::{check_losses, choose_target};
 use crate::deployments::view::changes::{AppliedRevision, changes};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
@@ -41,7 +41,7 @@ pub struct RollbackOrder {
     pub if_revision: Option<u64>,
     /// The safeguards to do without, for [`RollbackScope::Data`].
     pub risks: RestoreOptions,
-    /// The routes that may open, and the secrets that may go back.
+    /// The routes that may open, the secrets that may go back, and the data that may stay behind.
     pub accepted: AcceptedLosses,
 }
 
@@ -111,7 +111,7 @@ pub async fn roll_back(
     // A preview or a rehearsal has none of production's protection to lose. A retry that is
     // committed already would be judged by a later target.
     if name.is_ordinary() && !variables::is_committed(&state, caller) {
-        check_protection(&state, running, to, scope, &order.accepted)?;
+        check_losses(&state, running, to, scope, &order.accepted)?;
     }
 
     let mut applied = commit_revision(plane, caller, name, command).await?;
@@ -319,12 +319,8 @@ fn check_reach(
             name: name.to_string(),
         });
     }
-    for service in running
-        .release()
-        .overtaken
-        .iter()
-        .filter(|_| !pending.is_empty())
-    {
+    let migrations = running.release().migrations.keys();
+    for service in migrations.filter(|name| running.is_overtaken(name) && !pending.is_empty()) {
         notices.push(Notice::MigrationSkipped {
             service: service.clone(),
         });

@@ -244,10 +244,10 @@ fn nested_mounts(
         .collect();
 
     let mut added = Vec::new();
-    // A copy of the entire project is source code, which must not follow the database.
+    // A read-only copy of the entire project is source code, which must not follow the database.
     for outer in mounts
         .iter()
-        .filter(|mount| mount.is_data() || !mount.path.ends_with('.'))
+        .filter(|mount| mount.is_data() || !mount.read_only || !mount.path.ends_with('.'))
     {
         for inner in &folders {
             let Some(rest) = below(&inner.path, &outer.path) else {

@@ -113,12 +113,11 @@ pub(super) fn check_overlaps(
                 let own = &spec.services[&new.service].container.mounts;
                 let had_data = new.service == old.service && target == old.target;
 
-                (had_data || is_added && !is_source_code(new))
-                    && own.iter().all(|mount| mount.target != target)
+                (had_data || is_added) && own.iter().all(|mount| mount.target != target)
             } else {
                 is_added
                     && is_inside(&new.path, &old.path)
-                    && !is_source_code(&old)
+                    && !is_setting_in_project(new, &old)
                     && !has_data(state, spec, &new.path)
             };
 
@@ -168,9 +167,9 @@ pub(super) fn check_links(
     Ok(())
 }
 
-/// Returns true for a writable copy of the entire project. A read-only one may be for backups.
-fn is_source_code(bind: &BindMount) -> bool {
-    !bind.is_data() && !bind.read_only && bind.path.ends_with('.')
+/// Returns true for a read-only file, such as `./nginx.conf`, next to a mount of the project.
+fn is_setting_in_project(bind: &BindMount, outer: &BindMount) -> bool {
+    bind.is_file && bind.read_only && !outer.is_data() && outer.path.ends_with('.')
 }
 
 fn stale_copy(copy: &BindMount, data: &str) -> Error {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::OwnedVolume;
-use super::transfers::promotion;
+use super::transfers::takeover;
 use crate::cluster::ClusterState;
 use crate::cluster::queries::volume_users::volume_users;
 use crate::cluster::volume_copies::CopyEvent;
@@ -73,7 +73,7 @@ impl StrandedGroups {
             self.outages.insert(volumes[0].clone(), outage);
 
             if outage.is_due(state, &group, running)
-                && let Ok(transfer) = promotion(state, &group)
+                && let Ok(transfer) = takeover(state, &group)
                 && !state.is_lost(&transfer.to)
             {
                 let containers = volumes.iter().flat_map(|id| container_ids(state, node, id));

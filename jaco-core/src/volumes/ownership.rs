@@ -29,7 +29,11 @@ pub fn is_own(volume: &VolumeSpec, labels: &BTreeMap<String, String>, granted: G
     let is_same = |key| labels.get(key) == volume.labels.get(key);
     let key = |labels: &BTreeMap<_, _>| labels.get(VOLUME_LABEL).cloned();
     let is_same_place = match (key(labels), key(&volume.labels)) {
-        (Some(existing), Some(wanted)) => is_same_path(&existing, &wanted) && is_same(BIND_LABEL),
+        // A key can be renamed. A bind with project files may be mounted by its path on the host.
+        (Some(existing), Some(wanted)) => {
+            let has_files = labels.contains_key(BIND_LABEL);
+            is_same(BIND_LABEL) && (!has_files || is_same_path(&existing, &wanted))
+        }
         // A copy of a bind has no key, and may have become its data.
         (None, Some(wanted)) => labels.get(BIND_LABEL) == Some(&wanted),
         (existing, None) => existing.is_none() && is_same(BIND_LABEL),
@@ -122,9 +126,29 @@ pub fn unrecorded<'a>(state: &ClusterState, spec: &'a DeploymentSpec) -> BTreeSe
         .collect()
 }
 
+/// Returns those of the [`unrecorded`] volumes that are on a node's disk, with their keys.
+pub fn unrecorded_on_nodes<'a>(
+    state: &ClusterState,
+    spec: &'a DeploymentSpec,
+) -> impl Iterator<Item = (&'a String, &'a VolumeSpec)> + use<'a> {
+    let new = unrecorded(state, spec);
+    let volumes = spec.volumes.iter();
+
+    volumes.filter(move |(_, volume)| volume.is_plain() && new.contains(&*volume.engine_name))
+}
+
+/// Describes a volume that exists under the `name` of a new one, and how to use its data.
+pub fn not_owned(name: &str, node: &NodeName, reason: &str) -> String {
+    format!(
+        "the volume {name} on {node} {reason}; to use it there, write `external: true` and a \
+         constraint for that node, or else remove its `name` and fill the new volume with `jaco \
+         backup import`"
+    )
+}
+
 /// Splits `jaco_<deployment>_<key>`. This is unambiguous because deployment names have no
 /// underscores.
-pub(crate) fn split_name(name: &str) -> Option<(&str, &str)> {
+pub fn split_name(name: &str) -> Option<(&str, &str)> {
     let parts = name.strip_prefix("jaco_")?.split_once('_');
     parts.filter(|(deployment, _)| is_dns_label(deployment, 63))
 }

@@ -397,7 +397,7 @@ fn omissions(spec: &DeploymentSpec, transfer: &Transfer, request: &RestoreReques
         let service = data.service;
         let path = data.path;
         match data.place {
-            DataPlace::UnnamedVolume => Notice::UnnamedVolumeStartsEmpty {
+            DataPlace::OwnVolume => Notice::UnnamedVolumeStartsEmpty {
                 service: service.to_string(),
                 path: path.to_string(),
             },

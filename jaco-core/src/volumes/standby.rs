@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::OwnedVolume;
-use super::transfers::promotion;
+use super::transfers::takeover;
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Observation;
 use crate::cluster::node::{Node, NodeCondition};
@@ -239,7 +239,7 @@ impl Outages {
                     return None;
                 }
 
-                let promotion = Box::new(promotion(state, &group).ok()?);
+                let promotion = Box::new(takeover(state, &group).ok()?);
                 let event = CopyEvent::Fenced { since, promotion };
                 Some((group.spec.name.clone(), event))
             });

@@ -38,7 +38,8 @@ pub fn find<'a>(
     let group = groups.find(|group| group.volumes.contains_key(key.as_str()));
     let has_driver = || {
         refused(format!(
-            "volume \"{key}\" cannot be copied: it has a driver, or its deployment has too many"
+            "volume \"{key}\" cannot be copied: it has a driver or options, or its deployment has \
+             too many volumes"
         ))
     };
     Ok((volume.engine_name, group.ok_or_else(has_driver)?))
@@ -127,6 +128,7 @@ fn transfer(group: &VolumeGroup<'_>, kind: TransferKind, to: NodeName) -> Transf
         stage: TransferStage::Finishing,
         snapshots: BTreeMap::new(),
         data_at: None,
+        migrations: BTreeMap::new(),
         failure: None,
         deadline: None,
         options: RestoreOptions::default(),
@@ -204,13 +206,33 @@ pub(crate) fn promotion(state: &ClusterState, group: &VolumeGroup<'_>) -> Result
         return Err(refused(reason));
     }
 
-    let ids = copies.iter().map(|copy| copy.snapshot.id.clone());
-    Ok(Transfer {
+    let promotion = Transfer {
         from: holder.cloned(),
-        snapshots: group.names().map(str::to_owned).zip(ids).collect(),
-        data_at: Some(first.snapshot.at),
         ..transfer(group, TransferKind::Promotion, first.node.clone())
-    })
+    };
+    let snapshots = copies.iter().map(|copy| &copy.snapshot);
+    Ok(promotion.loading(group.names().zip(snapshots)))
+}
+
+/// Returns the transfer with which the node of a group's standby copy takes over by itself. It
+/// loads the last backup instead of that copy if the backup is newer.
+pub(crate) fn takeover(state: &ClusterState, group: &VolumeGroup<'_>) -> Result<Transfer, Error> {
+    let promotion = promotion(state, group)?;
+    let newer_backup = |volume| {
+        let record = state.volume_copies.record(&group.spec.name, volume)?;
+        let backup = record.backup.as_ref()?;
+
+        (Some(backup.at) > promotion.data_at).then_some((volume, backup))
+    };
+
+    let Some(backups) = group.names().map(newer_backup).collect::<Option<Vec<_>>>() else {
+        return Ok(promotion);
+    };
+    let restore = Transfer {
+        from: promotion.from,
+        ..transfer(group, TransferKind::Restore, promotion.to)
+    };
+    Ok(restore.loading(backups))
 }
 
 /// Plans the promotion of a volume's standby copy.
@@ -253,14 +275,14 @@ pub fn plan_restore(
 ) -> Result<CopyStep, Error> {
     let mut transfers = Vec::new();
     for group in VolumeGroup::all(spec) {
-        let own = || {
+        let own = Vec::from_iter(
             group
                 .names()
-                .filter_map(|name| snapshots.get_key_value(name))
-        };
-        let Some(data_at) = own().map(|(_, snapshot)| snapshot.at).min() else {
+                .filter_map(|name| Some((name, snapshots.get(name)?))),
+        );
+        if own.is_empty() {
             continue;
-        };
+        }
 
         let mut from = group.holder(state);
         let mut restore = match from.filter(|holder| !is_down(state, holder)) {
@@ -294,11 +316,7 @@ pub fn plan_restore(
         };
 
         restore.from = from.cloned();
-        restore.data_at = Some(data_at);
-        restore.snapshots = own()
-            .map(|(name, snapshot)| (name.clone(), snapshot.id.clone()))
-            .collect();
-        transfers.push(restore);
+        transfers.push(restore.loading(own));
     }
 
     Ok(CopyStep::Begin {

@@ -42,6 +42,7 @@ pub fn snapshot(id: &str, cluster: &Cluster) -> VolumeSnapshot {
         id: id.to_owned(),
         at: cluster.now,
         bytes: 1_000,
+        migrations: cluster.state.migration_marks(&"shop".into(), VOLUME),
         ..VolumeSnapshot::default()
     }
 }

@@ -309,15 +309,17 @@ fn removal_of_a_node_does_not_promote_a_default_copy() {
 }
 
 #[test]
-fn promotion_points_to_a_newer_backup() {
-    let (mut cluster, node, _) = with_standby();
+fn failover_takes_a_backup_that_is_newer_than_the_copy() {
+    let (mut cluster, node, standby) = with_standby();
     wait(&mut cluster, 20);
     back_up(&mut cluster, &node);
     lose(&mut cluster, &node);
 
-    promote(&mut cluster);
+    let event = automatic_promotion(&cluster, &standby).unwrap();
+    report(&mut cluster, &standby, event).unwrap();
+    assert_eq!(transfer(&cluster).unwrap().1.snapshots[VOLUME], "backup");
     complete(&mut cluster);
-    assert!(notices(&cluster).contains("there is a newer backup"));
+    assert_eq!(only(&cluster, "db").node, standby);
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod generations;
 mod homes;
 mod identities;
 mod losses;
+mod migrations;
 mod moved_work;
 mod moving;
 mod owners;

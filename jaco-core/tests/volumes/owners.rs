@@ -8,18 +8,22 @@ use jaco_core::access::Rights;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::volume_copies::CopyEvent;
 use jaco_core::deployments::rules::check_revision;
+use jaco_core::error::ErrorKind;
 use jaco_core::id::ClusterId;
 use jaco_core::manifest::host_access::Granted;
+use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::manifest::spec::{DeploymentSpec, NetworkMode};
 use jaco_core::node::containers::owned;
+use jaco_core::volumes::ownership::is_own;
 use jaco_core::volumes::ownership::{granted, owns};
 use jaco_core::volumes::presence::Presence;
 use jaco_core::volumes::standby::owned_leases;
 use jaco_core::volumes::tasks::{CopyWork, due};
+use jaco_core::volumes::transfers::plan_move;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::Project;
-use crate::support::copies::{COMPOSE, VOLUME, volume, wait, with_store};
+use crate::support::copies::{COMPOSE, VOLUME, volume, wait, wanted, with_store};
 use crate::support::shop::{running, scale};
 
 /// Returns the deployment `blog`, whose volume has this Docker name.
@@ -123,4 +127,39 @@ volumes: {db: {}}";
         panic!("the command would run");
     };
     assert!(reason.contains("network_mode"), "{reason}");
+}
+
+#[test]
+fn name_of_another_deployments_volume_is_refused() {
+    let cluster = running("", COMPOSE);
+    let error = check_revision(&cluster.state, &blog(VOLUME, ""), &Rights::every()).unwrap_err();
+
+    assert!(
+        error.message.contains("belongs to deployment shop"),
+        "{error}"
+    );
+}
+
+#[test]
+fn volume_keeps_its_data_under_another_key() {
+    let spec = VolumeSpec::of("shop", "db");
+    let labelled = |key| owned(&ClusterId::new("c1"), &"shop".into(), key, &spec);
+
+    assert!(is_own(
+        &labelled("renamed"),
+        &labelled("db").labels,
+        Granted::NONE
+    ));
+}
+
+#[test]
+fn volume_that_another_deployment_mounts_does_not_move() {
+    let mut cluster = running("", COMPOSE);
+    cluster
+        .deploy(blog(&format!("{VOLUME}, external: true"), ""))
+        .unwrap();
+
+    let step = plan_move(&cluster.state, &wanted("db")).unwrap();
+    let error = cluster.apply(Command::VolumeCopies(step)).unwrap_err();
+    assert_eq!(error.kind, Some(ErrorKind::InUse));
 }

@@ -220,3 +220,33 @@ fn constraint_chooses_the_replica_that_stays() {
         assert_eq!(only(&cluster, "db").node.as_str(), node);
     }
 }
+
+#[test]
+fn return_from_a_global_service_keeps_the_first_volume() {
+    for home in ["n1", "n2", "n3"] {
+        let mut cluster = started_on(home);
+        run(
+            &mut cluster,
+            shop::command("services: [{name: db, placement: global}]", COMPOSE),
+        );
+        assert_eq!(replicas(&cluster, "db").len(), 3);
+
+        run(&mut cluster, shop::command(PER_NODE, COMPOSE));
+        assert_eq!(only(&cluster, "db").node.as_str(), home);
+    }
+}
+
+#[test]
+fn replicas_share_a_volume_that_is_a_folder_of_the_host() {
+    let bound = COMPOSE.replace(
+        "db: {}",
+        "db: {driver_opts: {type: none, o: bind, device: /srv/x}}",
+    );
+    let cluster = running(
+        "services: [{name: db, replicas: 3}]",
+        &bound.replace("image: db", "image: app"),
+    );
+
+    assert_eq!(replicas(&cluster, "db").len(), 3);
+    assert_eq!(nodes(&cluster, &["db"]).len(), 1);
+}

@@ -2,7 +2,7 @@
 
 use jaco_testkit::builders::Cluster;
 
-use crate::support::binds::{compose, run};
+use crate::support::binds::{compose, deploy, run};
 use crate::support::shop::{self, refusal, running};
 
 const DATABASE: &str = "db: {image: db, volumes: ['db:/data']}";
@@ -48,4 +48,20 @@ fn job_must_prepare_each_volume_of_a_global_service() {
     assert_eq!(refusal(&Cluster::of(1), &command("")), "");
     let global = command(", {name: job, placement: global}");
     assert_eq!(refusal(&Cluster::of(3), &global), "");
+}
+
+#[test]
+fn folder_in_a_writable_project_is_shared_with_it() {
+    let mut cluster = Cluster::of(3);
+    let php = "php: {image: php, volumes: ['.:/app']}";
+    let nginx = "nginx: {image: nginx, volumes: ['./config:/app/config:ro']}";
+    deploy(&mut cluster, &[php, nginx]).unwrap();
+
+    for service in cluster.state.deployments["shop"].spec().services.values() {
+        assert!(service.volume_keys().any(|key| key == "./config"));
+    }
+    assert_eq!(shop::nodes(&cluster, &["php", "nginx"]).len(), 1);
+
+    let late = "worker: {image: worker, volumes: ['./etc:/etc/worker']}";
+    assert!(deploy(&mut cluster, &[php, nginx, late]).is_err());
 }

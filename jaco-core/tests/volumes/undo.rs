@@ -1,6 +1,5 @@
 //! The snapshot before an update, and the rollback that restores it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
@@ -8,12 +7,9 @@ use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
-use jaco_core::cluster::volume_copies::{
-    CopyEvent, CopyKind, CopyStep, Transfer, TransferKind, TransferStage,
-};
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind, CopyStep};
 use jaco_core::deployments::rollouts::report as rollout;
 use jaco_core::deployments::rollouts::rollback_plan::{RollbackScope, plan};
-use jaco_core::time::Timestamp;
 use jaco_core::volumes::backups::plan_refill;
 use jaco_core::volumes::restores::RestoreOptions;
 use jaco_core::volumes::snapshots::{Retention, revision_of_data};
@@ -417,45 +413,6 @@ fn undo_starts_a_service_that_was_stopped_for_the_update() {
     complete(&mut cluster);
     run(&mut cluster);
     assert_eq!(serving(&cluster, "web"), ["app:1"]);
-}
-
-fn restore_data_of(cluster: &mut Cluster, at: Timestamp) {
-    let node = shop::only(cluster, "db").node;
-    let restore = Transfer {
-        deadline: None,
-        deployment: "shop".into(),
-        kind: TransferKind::Restore,
-        volumes: cluster.state.deployments["shop"].spec().volumes.clone(),
-        from: Some(node.clone()),
-        to: node,
-        stage: TransferStage::Stopping,
-        snapshots: [(VOLUME.to_owned(), "nightly".to_owned())].into(),
-        data_at: Some(at),
-        failure: None,
-        options: RestoreOptions::default(),
-        sources: BTreeMap::new(),
-    };
-
-    cluster.must(Command::VolumeCopies(CopyStep::Begin {
-        deployment: "shop".into(),
-        transfers: vec![restore],
-    }));
-    for _ in 0..2 {
-        end_stage(cluster, None);
-    }
-}
-
-#[test]
-fn restore_repeats_only_the_steps_that_its_data_lacks() {
-    let mut cluster = migrated();
-    let now = cluster.now;
-    restore_data_of(&mut cluster, now);
-    assert_eq!(outcome(&cluster), WaitOutcome::Steady);
-
-    restore_data_of(&mut cluster, Timestamp::default());
-    assert!(serving(&cluster, "web").is_empty());
-    end_hook(&mut cluster, Completed);
-    assert_eq!(serving(&cluster, "web"), ["app:2"]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::queries::volume_users::{external_users, volume_users};
+use jaco_core::cluster::volumes::VolumeSource;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, split_sibling};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
@@ -282,14 +283,42 @@ impl LocalControlPlane {
             Some(ids)
         });
         let lists = join_all(lists.collect::<Vec<_>>()).await;
-        let found: Vec<VolumeId> = lists.into_iter().flatten().flatten().collect();
+        let mut found: Vec<VolumeId> = lists.into_iter().flatten().flatten().collect();
+        found.retain(|id| id.deployment == spec.name && new.contains(id.volume.as_str()));
 
-        for id in found {
-            if id.deployment == spec.name && new.contains(id.volume.as_str()) {
-                self.record_held(caller, id, true).await?;
+        // A volume with a `name` may have been made by hand, or by another program.
+        let named = ownership::unrecorded_on_nodes(state, spec)
+            .map(|(_, volume)| &volume.engine_name)
+            .filter(|name| ownership::split_name(name).is_none());
+        for name in named {
+            for node in state.nodes.values().filter(|node| node.is_live()) {
+                let id = VolumeId::new(&spec.name, name, &node.name);
+                if !found.contains(&id) && self.has_unlabelled(&id).await? {
+                    found.push(id);
+                }
             }
         }
+
+        for id in found {
+            self.record_held(caller, id, true).await?;
+        }
         Ok(())
+    }
+
+    /// Returns true if a node has a volume without labels. Fails for one with foreign labels.
+    async fn has_unlabelled(&self, id: &VolumeId) -> Result<bool, Error> {
+        let Ok(node) = self.require_member()?.node(&id.node) else {
+            return Ok(false);
+        };
+
+        match tokio::time::timeout(LIST_TIMEOUT, node.volumes().labels(id)).await {
+            Ok(Ok(Some(labels))) if labels.is_empty() => Ok(true),
+            Ok(Ok(Some(_))) => {
+                let message = ownership::not_owned(&id.volume, &id.node, "has another owner");
+                Err(Error::invalid("volumes", message))
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Clears the record of a lost volume, so that its services start without the data.
@@ -356,7 +385,15 @@ impl LocalControlPlane {
     }
 }
 
-fn row(state: &ClusterState, node: &NodeName, volume: LocalVolume) -> VolumeRow {
+fn row(state: &ClusterState, node: &NodeName, mut volume: LocalVolume) -> VolumeRow {
+    // Docker's label has the key under which the volume was created.
+    if let Some(recorded) = state.volume(&volume.deployment, &volume.name)
+        && recorded.source == VolumeSource::Named
+        && recorded.key != volume.name
+    {
+        volume.key.clone_from(&recorded.key);
+    }
+
     let mut row = VolumeRow {
         deployment: volume.deployment,
         volume: volume.key,

@@ -17,6 +17,7 @@ use jaco_core::ingress::certs::{
     self, CertAction, Expiring, PROBE_PATH, StagingOutage, dns, plan_with_zones, retries, wake,
 };
 use jaco_core::node::health::intervals::{self, RESYNC_INTERVAL};
+use jaco_core::ports::certificate_authority::Validation;
 use jaco_core::ports::certificate_authority::{Progress, Refusal};
 use jaco_core::ports::{CertificateAuthority, HostLookup, Measured, Meter, Sealer, WebProbe};
 use jaco_core::time::Timestamp;
@@ -352,11 +353,12 @@ impl CertIssuer {
 
         let authority = &self.authority;
         let uses_dns = dns::zone_for(&self.records.zones, domain).is_some();
-        let place = || match replaced {
-            _ if uses_dns => authority.order_by_dns(&credentials, domain, replaced),
-            Some(replaced) => authority.order_again(&credentials, domain, replaced),
-            None => authority.order(&credentials, domain),
+        let validation = if uses_dns {
+            Validation::Dns
+        } else {
+            Validation::Http
         };
+        let place = || authority.order(&credentials, domain, replaced, validation);
 
         let mut placed = self.with_retries(place).await?;
         if let Some(record) = placed.challenge.as_mut().filter(|_| uses_dns) {
@@ -382,12 +384,12 @@ impl CertIssuer {
             .open_text(&key_name(domain), &order.key_sealed)
             .map_err(|error| Refusal::new(Stage::Order, error.to_string()))?;
 
-        let authority = &self.authority;
-        let url = &order.url;
-        let done = match order.dns_challenge() {
-            Some(_) => authority.complete_by_dns(&credentials, url, domain, &key),
-            None => authority.complete(&credentials, url, domain, &key),
-        };
+        let validation = order
+            .dns_challenge()
+            .map_or(Validation::Http, |_| Validation::Dns);
+        let done = self
+            .authority
+            .complete(&credentials, &order.url, domain, &key, validation);
         let Progress::Issued { chain, leaf } = done.await? else {
             return Ok(None);
         };

@@ -14,8 +14,9 @@ use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::container_runtime::Archive;
-use jaco_core::ports::volume_copies::{VolumeHelpers, WorkerMounts, WorkerStep};
+use jaco_core::ports::volume_copies::{VolumeHelpers, WorkerMounts};
 use jaco_core::ports::volume_store::VolumeStore;
+use jaco_core::ports::volume_worker::SnapshotLabel;
 use jaco_core::ports::volume_worker::WorkerJob;
 use jaco_core::volumes::tasks::export_pause;
 use tokio::sync::mpsc;
@@ -106,23 +107,19 @@ impl SnapshotExport {
             })
             .await?;
 
-        let seal = WorkerJob::Seal {
+        let seal = WorkerJob::Seal(SnapshotLabel {
             at,
-            is_replaced: false,
-            deployment: None,
-        };
+            ..SnapshotLabel::default()
+        });
         repositories.perform(&mut *worker, NAME, seal).await?;
         let mut committed = repositories
-            .run(&mut *worker, NAME, WorkerStep::Commit)
+            .perform(&mut *worker, NAME, WorkerJob::Commit)
             .await?;
         worker.close().await;
 
-        let restore = WorkerStep::Restore {
-            id: committed.snapshots.pop().unwrap_or_default().id,
-            trusts_times: false,
-        };
+        let restore = WorkerJob::Restore(committed.snapshots.pop().unwrap_or_default().id);
         let mut worker = self.helpers.worker(&mounts(scratch, true)).await?;
-        let restored = repositories.run(&mut *worker, NAME, restore).await;
+        let restored = repositories.perform(&mut *worker, NAME, restore).await;
         worker.close().await;
         restored.map(drop)
     }

@@ -293,13 +293,9 @@ impl KeyService {
             key: &ca_key,
         };
         let node = certified_key(&identity);
-        let leaf = match address {
-            Some(address) => {
-                self.pki
-                    .renew_with_address(authority, node, &identity.hostname, address)?
-            }
-            None => self.pki.renew(authority, node, &identity.hostname)?,
-        };
+        let leaf = self
+            .pki
+            .renew(authority, node, &identity.hostname, address)?;
 
         identity.chain = leaf + &cluster.chain();
         self.install(&mut stored, identity)

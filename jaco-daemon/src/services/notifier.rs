@@ -52,7 +52,7 @@ impl Notifier {
         }
 
         let mail = mail::mail(&address, &message).ok_or(DeliveryError::InvalidAddress)?;
-        let sent = self.mailer.send_to_accepted(mail).await;
+        let sent = self.mailer.send(mail).await;
         let rejections = sent.map_err(DeliveryError::Rejected)?;
         if rejections.is_empty() {
             Ok(())
@@ -113,7 +113,7 @@ impl Notifier {
             .ok()?;
         let mail = deferred.mail(&address)?;
 
-        let sent = self.mailer.send_to_accepted(mail).await;
+        let sent = self.mailer.send(mail).await;
         if let Err(reason) = &sent {
             tracing::warn!(subsystem = "cluster", %receiver, reason, "failed to send email again");
         }

@@ -246,6 +246,21 @@ mod tests {
 
     #[async_trait]
     impl VolumeStore for SlowEngine {
+        async fn unlabelled(&self) -> Result<Vec<String>, RuntimeError> {
+            unreachable!()
+        }
+
+        async fn labels(&self, _: &str) -> Result<Option<BTreeMap<String, String>>, RuntimeError> {
+            unreachable!()
+        }
+
+        async fn empty_since(
+            &self,
+            _: &str,
+        ) -> Result<Option<jaco_core::time::Timestamp>, RuntimeError> {
+            unreachable!()
+        }
+
         async fn pause(&self, replica: &ReplicaId, pause: bool) -> Result<(), RuntimeError> {
             let mut refusals = self.refusals.lock().await;
             if !pause && *refusals > 0 {

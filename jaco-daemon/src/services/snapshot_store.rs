@@ -10,7 +10,7 @@ use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::volume_copies::STORE_PASSWORD;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::volume_copies::{
-    FileCall, RepositoryFiles, VolumeHelpers, VolumeWorker, WorkerMounts, WorkerReply, WorkerStep,
+    FileCall, RepositoryFiles, VolumeHelpers, VolumeWorker, WorkerMounts,
 };
 use jaco_core::ports::volume_worker::{JobOutcome, JobRequest, WorkerJob};
 use jaco_core::ports::{BackupStoreError, Sealer};
@@ -75,17 +75,6 @@ impl DeploymentRepositories {
             limited_until: Arc::new(Mutex::new(Instant::now())),
             is_patient: false,
         }
-    }
-
-    /// Runs a step on the repository of a volume.
-    pub(crate) async fn run(
-        &self,
-        worker: &mut dyn VolumeWorker,
-        volume: &str,
-        step: WorkerStep,
-    ) -> Result<WorkerReply, CopyError> {
-        let outcome = self.perform(worker, volume, WorkerJob::Step(step)).await?;
-        Ok(outcome.reply)
     }
 
     /// Runs a job on the repository of a volume.
@@ -341,7 +330,9 @@ impl StoreService {
         let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
         let mut history = SnapshotHistory::default();
         for volume in volumes {
-            let listed = store.run(&mut *worker, &volume, WorkerStep::List).await?;
+            let listed = store
+                .perform(&mut *worker, &volume, WorkerJob::List)
+                .await?;
             let tests = files.tests(&(name.clone(), volume.clone())).await?;
             history.add(volume, listed.snapshots, &tests);
         }
@@ -356,11 +347,11 @@ impl StoreService {
         snapshot: &str,
     ) -> Result<SavedDeployment, CopyError> {
         let store = self.open(name)?;
-        let step = WorkerStep::Deployment(snapshot.to_owned());
+        let step = WorkerJob::Deployment(snapshot.to_owned());
 
         let _permit = self.readers.acquire().await;
         let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
-        let reply = store.run(&mut *worker, volume, step).await?;
+        let reply = store.perform(&mut *worker, volume, step).await?;
         Ok(jaco_upgrade::read_saved_deployment(&reply.deployment)?)
     }
 }

@@ -95,6 +95,8 @@ impl NodeUnnamedVolumes {
         if !wanted.replica.service.is_one_off() {
             let of_image = self.runtime.image_volumes(&request.spec.image).await?;
             kept = paths(service, &of_image);
+            self.record
+                .read(|record| record.require_nothing_hidden(wanted, &kept))?;
         }
 
         let recorded = self

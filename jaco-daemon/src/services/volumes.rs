@@ -2,6 +2,7 @@
 //!
 //! No container starts on a volume that is being filled, or that a crash left partially filled.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -389,6 +390,12 @@ impl From<VolumeError> for String {
 
 #[async_trait]
 impl NodeVolumes for VolumeService {
+    async fn labels(&self, id: &VolumeId) -> Result<Option<BTreeMap<String, String>>, String> {
+        let labels = self.store.labels(&id.volume).await;
+
+        Ok(labels.map_err(VolumeError::Engine)?)
+    }
+
     async fn list(&self) -> Result<Vec<LocalVolume>, String> {
         // A restore that has just been committed changes which volumes are the cluster's.
         if self.member.state().deployments.is_empty() {

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use jaco_core::cluster::volume_copies::VolumeSnapshot;
 use jaco_core::ports::volume_worker::JobFailure;
-use jaco_core::time::Timestamp;
+use jaco_core::ports::volume_worker::SnapshotLabel;
 
 use crate::failure::{JobResult, Warnings, shown};
 use crate::format::chunker::Chunker;
@@ -46,13 +46,6 @@ use thaw::Thawer;
 const BUSY_AGE: Duration = Duration::from_secs(1);
 /// The age from which a draft is repeated before the pause, since too many blocks may differ.
 const MAX_DRAFT_AGE: Duration = Duration::from_secs(60);
-
-/// The description of a snapshot.
-pub(crate) struct SnapshotLabel<'a> {
-    pub(crate) at: Timestamp,
-    pub(crate) is_replaced: bool,
-    pub(crate) deployment: Option<&'a str>,
-}
 
 /// A snapshot that is being taken.
 pub(crate) struct Capture {
@@ -203,7 +196,7 @@ impl Capture {
     }
 
     /// Uploads the frozen files and the trees.
-    pub(crate) fn seal(&mut self, label: &SnapshotLabel<'_>, warnings: &Warnings) -> JobResult<()> {
+    pub(crate) fn seal(&mut self, label: &SnapshotLabel, warnings: &Warnings) -> JobResult<()> {
         for entry in &self.entries {
             let mut attributes = entry.attributes.iter();
             if attributes.any(|attribute| attribute.name.to_str().is_none()) {
@@ -224,7 +217,7 @@ impl Capture {
                 writer,
             };
             thawer.thaw(std::mem::take(&mut self.frozen), &mut self.entries)?;
-            store_volume(writer, &self.entries, label.deployment)
+            store_volume(writer, &self.entries, label.deployment.as_deref())
         };
         let (tree, added) = BlobWriter::run(&self.repository, &mut self.index, store)?;
         self.added_bytes += added;
@@ -232,9 +225,10 @@ impl Capture {
         self.index.save(&self.repository)?;
 
         let mut snapshot = SnapshotFile::new(tree, label.at, &self.origin);
+        snapshot.migrations.clone_from(&label.migrations);
         snapshot.set_tags(label.is_replaced, self.root_ids);
         let sizes = self.entries.iter().map(|entry| entry.stat.size);
-        let description = label.deployment.map_or(0, str::len);
+        let description = label.deployment.as_deref().map_or(0, str::len);
         snapshot.summary.total_bytes_processed = sizes.sum::<u64>() + description as u64;
         snapshot.summary.data_added_packed = self.added_bytes;
         self.sealed = Some(snapshot);

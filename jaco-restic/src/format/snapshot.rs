@@ -1,5 +1,6 @@
 //! The JSON of a snapshot.
 
+use jaco_core::cluster::migrations::MigrationMarks;
 use jaco_core::cluster::volume_copies::VolumeSnapshot;
 use jaco_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,9 @@ pub(crate) struct SnapshotFile {
     tags: Vec<String>,
     #[serde(default)]
     pub(crate) summary: SnapshotSummary,
+    /// restic ignores this field, and drops it when it rewrites a snapshot.
+    #[serde(default, skip_serializing_if = "MigrationMarks::is_empty")]
+    pub(crate) migrations: MigrationMarks,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -52,6 +56,7 @@ impl SnapshotFile {
             hostname: origin.to_owned(),
             tags: Vec::new(),
             summary: SnapshotSummary::default(),
+            migrations: MigrationMarks::new(),
         }
     }
 
@@ -82,6 +87,7 @@ impl SnapshotFile {
             bytes: self.summary.total_bytes_processed,
             added_bytes: self.summary.data_added_packed,
             origin: self.hostname.clone(),
+            migrations: self.migrations.clone(),
             is_replaced: self.tags.iter().any(|tag| tag == REPLACED_TAG),
         }
     }

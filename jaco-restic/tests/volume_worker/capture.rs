@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use jaco_core::ports::volume_copies::{FileCall, WorkerStep};
+use jaco_core::ports::volume_copies::FileCall;
 use jaco_core::ports::volume_worker::{JobFailureKind, WorkerJob};
 use jaco_restic::CallError;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -44,12 +44,12 @@ fn second_snapshot_adds_only_the_changes() {
 
     volume.write("large", [b"inserted", &contents[..]].concat());
     let second = volume.back_up();
-    let snapshots = volume.step(WorkerStep::List).reply.snapshots;
+    let snapshots = volume.job(WorkerJob::List).snapshots;
     assert_eq!([&snapshots[0].id, &snapshots[1].id], [&first, &second]);
     assert!(snapshots[1].added_bytes < snapshots[0].added_bytes / 3);
 
-    let described = volume.step(WorkerStep::Deployment(second));
-    assert_eq!(described.reply.deployment, DEPLOYMENT);
+    let described = volume.job(WorkerJob::Deployment(second));
+    assert_eq!(described.deployment, DEPLOYMENT);
 }
 
 #[test]
@@ -227,8 +227,8 @@ fn change_to_a_stopped_volume_leaves_no_snapshot() {
     let file = volume.path("file");
     on_upload(&store, move |_| fs::write(&file, "other").unwrap());
     volume.failure(capture(true));
-    volume.failure(WorkerJob::Step(WorkerStep::Commit));
-    assert_eq!(volume.step(WorkerStep::List).reply.snapshots, []);
+    volume.failure(WorkerJob::Commit);
+    assert_eq!(volume.job(WorkerJob::List).snapshots, []);
 }
 
 #[test]
@@ -275,7 +275,7 @@ fn wrong_password_changes_nothing() {
     let files = store.files.lock().clone();
 
     volume.password = "another";
-    let steps = [WorkerStep::List, WorkerStep::Forget(Vec::new())].map(WorkerJob::Step);
+    let steps = [WorkerJob::List, WorkerJob::Forget(Vec::new())];
     for job in steps.into_iter().chain([capture(true), WorkerJob::Repair]) {
         assert_eq!(volume.failure(job), JobFailureKind::WrongPassword);
     }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use jaco_core::ports::volume_copies::{FileCall, WorkerStep};
+use jaco_core::ports::volume_copies::FileCall;
 use jaco_core::ports::volume_worker::{JobFailureKind, WorkerJob};
 use jaco_restic::CallError;
 
@@ -93,7 +93,7 @@ fn outage_of_the_store_is_not_taken_for_damage() {
     let id = volume.back_up();
     let files = store.files.lock().clone();
 
-    let forget = WorkerJob::Step(WorkerStep::Forget(Vec::new()));
+    let forget = WorkerJob::Forget(Vec::new());
     for folder in ["/data/", "/snapshots/"] {
         fail_reads(&store, folder);
         for job in [
@@ -166,7 +166,7 @@ fn commit_fails_if_a_pack_has_vanished() {
     volume.job(capture(true));
 
     REMOVE(&store, &store.largest_pack());
-    volume.failure(WorkerJob::Step(WorkerStep::Commit));
+    volume.failure(WorkerJob::Commit);
     assert_eq!(store.paths("snapshots"), [""; 0]);
 }
 
@@ -222,7 +222,7 @@ fn store_keeps_all_data_while_a_tree_is_missing() {
         REMOVE(&store, path);
     }
 
-    let forget = WorkerJob::Step(WorkerStep::Forget(Vec::new()));
+    let forget = WorkerJob::Forget(Vec::new());
     assert_eq!(volume.failure(forget), JobFailureKind::Damaged);
     volume.forget(&[&first]);
 }

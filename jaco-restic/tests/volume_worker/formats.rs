@@ -3,6 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
+use jaco_core::ports::volume_worker::SnapshotLabel;
 use jaco_core::ports::volume_worker::WorkerJob;
 use tempfile::TempDir;
 
@@ -38,11 +39,12 @@ fn restic_restores_the_latest_backup_by_its_tag() {
 
     volume.write("empty", "thrown away");
     volume.draft(false);
-    volume.job(WorkerJob::Seal {
+    volume.job(WorkerJob::Seal(SnapshotLabel {
         at: next_time(),
         is_replaced: true,
         deployment: None,
-    });
+        ..SnapshotLabel::default()
+    }));
     volume.commit();
 
     let target = disk.path().join("restored");

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use jaco_core::ports::volume_copies::WorkerStep;
 use jaco_core::ports::volume_worker::WorkerJob;
 
 use crate::support::changes::change_randomly;
@@ -93,7 +92,7 @@ impl<'a> Scenario<'a> {
             self.switch(&kept.id);
         }
         assert_same(&self.live.list(), &kept.files);
-        self.live.step(WorkerStep::Compare(kept.id.clone()));
+        self.live.job(WorkerJob::Compare(kept.id.clone()));
     }
 
     fn move_away(&mut self) {

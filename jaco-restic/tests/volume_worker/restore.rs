@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt, chown};
 use std::sync::Arc;
 
-use jaco_core::ports::volume_copies::{FileCall, WorkerStep};
+use jaco_core::ports::volume_copies::FileCall;
 use jaco_core::ports::volume_worker::{JobFailureKind, WorkerJob};
 use parking_lot::Mutex;
 use rustix::fs::{IFlags, XattrFlags, ioctl_getflags, ioctl_setflags, setxattr};
@@ -30,10 +30,7 @@ fn restore_does_not_write_through_hard_links() {
     fs::remove_file(volume.path("previous")).unwrap();
     fs::hard_link(volume.path("current"), volume.path("previous")).unwrap();
     set_attribute(&volume.path("current"), "security.NTACL", b"later");
-    volume.step(WorkerStep::Restore {
-        id,
-        trusts_times: true,
-    });
+    volume.job(WorkerJob::Restore(id));
     assert_same(&volume.list(), &saved);
 }
 
@@ -226,7 +223,7 @@ fn compare_finds_each_kind_of_difference() {
     for change in changes {
         volume.restore(&id);
         change(&volume);
-        let compare = WorkerJob::Step(WorkerStep::Compare(id.clone()));
+        let compare = WorkerJob::Compare(id.clone());
         assert_eq!(volume.failure(compare), JobFailureKind::Other);
     }
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
-use jaco_core::ports::volume_copies::{FileCall, WorkerStep};
+use jaco_core::ports::volume_copies::FileCall;
+use jaco_core::ports::volume_worker::WorkerJob;
 use jaco_restic::FileCalls;
 use rustic_core::repofile::{MasterKey, SnapshotFile};
 use rustic_core::{
@@ -37,7 +38,7 @@ fn repositories_of_earlier_workers_are_restored_and_reused() {
 
         // The files are cut at the same places.
         volume.back_up();
-        let snapshots = volume.step(WorkerStep::List).reply.snapshots;
+        let snapshots = volume.job(WorkerJob::List).snapshots;
         let new = snapshots.iter().find(|snapshot| snapshot.id != earlier);
         assert!(new.unwrap().added_bytes < new.unwrap().bytes / 4, "{new:?}");
     }

@@ -3,6 +3,7 @@
 use jaco_core::cluster::certs::{AccountKey, Stage};
 use jaco_core::id::Domain;
 use jaco_core::ports::CertificateAuthority;
+use jaco_core::ports::certificate_authority::Validation;
 use jaco_core::ports::certificate_authority::{PlacedOrder, Progress};
 
 use super::wait::until;
@@ -46,7 +47,9 @@ async fn an_order_ends_in_a_chain_for_its_domain_and_key(
     credentials: &[u8],
 ) {
     let domain = Domain::from("contract.test");
-    let placed = authority.order(credentials, &domain).await;
+    let placed = authority
+        .order(credentials, &domain, None, Validation::Http)
+        .await;
     let PlacedOrder { url, challenge } = placed.expect("an order");
     let challenge = challenge.expect("the domain needs a challenge");
     let answer = challenge.answer.strip_prefix(&challenge.token);
@@ -56,7 +59,9 @@ async fn an_order_ends_in_a_chain_for_its_domain_and_key(
     );
     let key = authority.new_key().expect("a key");
     let (chain, leaf) = until("the CA issues", async || {
-        let done = authority.complete(credentials, &url, &domain, &key).await;
+        let done = authority
+            .complete(credentials, &url, &domain, &key, Validation::Http)
+            .await;
         match done.expect("the order continues") {
             Progress::Issued { chain, leaf } => Some((chain, leaf)),
             Progress::Pending => None,
@@ -68,14 +73,18 @@ async fn an_order_ends_in_a_chain_for_its_domain_and_key(
     assert!(!leaf.serial.is_empty());
     assert!(chain.starts_with("-----BEGIN CERTIFICATE-----"), "{chain}");
     // Completion resumes from any state of the order, including the final one.
-    let again = authority.complete(credentials, &url, &domain, &key).await;
+    let again = authority
+        .complete(credentials, &url, &domain, &key, Validation::Http)
+        .await;
     let Ok(Progress::Issued { leaf: same, .. }) = again else {
         panic!("an issued certificate can be fetched again: {again:?}")
     };
     assert_eq!(same.serial, leaf.serial);
     let offer = authority.renewal(credentials, &chain).await;
     offer.expect("renewal information is returned or reported as unsupported");
-    let again = authority.order_again(credentials, &domain, &chain).await;
+    let again = authority
+        .order(credentials, &domain, Some(&chain), Validation::Http)
+        .await;
     assert_ne!(again.expect("an order for a renewal").url, url);
 }
 
@@ -102,7 +111,9 @@ async fn unreachable_ca_fails_with_a_reason(authority: &dyn CertificateAuthority
 
 async fn unknown_account_is_a_distinct_error(authority: &dyn CertificateAuthority, world: &World) {
     let domain = Domain::from("contract.test");
-    let refusal = authority.order(&world.unknown_credentials, &domain).await;
+    let refusal = authority
+        .order(&world.unknown_credentials, &domain, None, Validation::Http)
+        .await;
     let refusal = refusal.expect_err("the account is unknown");
     assert!(refusal.unknown_account, "{refusal:?}");
 }

@@ -1,5 +1,6 @@
 //! The member behind the client in the suite for calls between nodes.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,13 +9,16 @@ use async_trait::async_trait;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::Domain;
 use jaco_core::images::LocalImage;
+use jaco_core::images::layers::LayeredImage;
 use jaco_core::images::view::image::ImageRow;
 use jaco_core::ingress::certs::Probed;
+use jaco_core::ingress::response_samples::ResponseSamples;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::network::view::check::CheckRow;
 use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
 use jaco_core::ports::container_logs::LogLine;
 use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::container_runtime::ExportedImage;
 use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
 use jaco_core::ports::{ContainerExec, ContainerLogs, NodeApi, NodeError, NodeStorage};
@@ -98,6 +102,20 @@ impl NodeApi for RecordingNode {
     async fn fetch_page(&self, _: IpAddr, _: &Domain, _: &str) -> Probed {
         Probed::Silent(UNSUPPORTED.to_owned())
     }
+
+    async fn take_response_samples(&self) -> Result<ResponseSamples, NodeError> {
+        Ok(ResponseSamples::default())
+    }
+
+    async fn image_layers(&self, _prefix: &str) -> Result<Option<Vec<LayeredImage>>, NodeError> {
+        Ok(None)
+    }
+
+    async fn export_image(&self, _name: &str, _skipped: usize) -> Result<ExportedImage, NodeError> {
+        Err(NodeError::Failed(
+            "this node cannot export images".to_owned(),
+        ))
+    }
 }
 
 #[async_trait]
@@ -126,6 +144,11 @@ impl NodeVolumes for RecordingNode {
             deployment: "shop".into(),
             key: "data".to_owned(),
         }])
+    }
+
+    async fn labels(&self, id: &VolumeId) -> Result<Option<BTreeMap<String, String>>, String> {
+        self.record_volume_call("labels", id)?;
+        Ok(None)
     }
 
     /// Returns an archive that is interrupted if `live` is set.

@@ -5,7 +5,8 @@
 
 use jaco_core::cluster::volume_copies::VolumeSnapshot;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::ports::volume_copies::{FileCall, VolumeWorker, WorkerMounts, WorkerStep};
+use jaco_core::ports::volume_copies::{FileCall, VolumeWorker, WorkerMounts};
+use jaco_core::ports::volume_worker::SnapshotLabel;
 use jaco_core::ports::volume_worker::{
     JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
 };
@@ -51,12 +52,12 @@ pub(super) async fn suite(world: &World<'_>, volume: &VolumeSpec) {
 }
 
 async fn required_repository_is_not_created(session: &mut Session<'_>) {
-    assert!(session.step(WorkerStep::List).await.is_empty());
+    assert!(session.step(WorkerJob::List).await.is_empty());
 
     for job in [
         WorkerJob::RequireRepository,
         draft(true),
-        WorkerJob::Step(WorkerStep::Forget(Vec::new())),
+        WorkerJob::Forget(Vec::new()),
     ] {
         session.fails(job, JobFailureKind::NoRepository).await;
     }
@@ -65,7 +66,7 @@ async fn required_repository_is_not_created(session: &mut Session<'_>) {
 async fn failed_job_drops_the_draft(source: &mut Session<'_>) {
     source.run(draft(true)).await;
 
-    let unsealed_commit = WorkerJob::Step(WorkerStep::Commit);
+    let unsealed_commit = WorkerJob::Commit;
     for job in [
         unsealed_commit,
         WorkerJob::Recheck,
@@ -80,29 +81,27 @@ async fn only_committed_snapshots_are_listed(source: &mut Session<'_>) {
     source.write("orders");
     source.run(draft(false)).await;
     source.run(seal()).await;
-    assert!(source.step(WorkerStep::List).await.is_empty());
+    assert!(source.step(WorkerJob::List).await.is_empty());
 
     let later = source.commit().await;
     assert_eq!((later.at, later.origin.as_str()), (LATER, ORIGIN));
     assert_eq!(later.bytes, ("orders".len() + DESCRIPTION.len()) as u64);
-    let describe = WorkerJob::Step(WorkerStep::Deployment(later.id.clone()));
-    assert_eq!(source.run(describe).await.reply.deployment, DESCRIPTION);
+    let describe = WorkerJob::Deployment(later.id.clone());
+    assert_eq!(source.run(describe).await.deployment, DESCRIPTION);
 
     source.step(capture(false)).await;
     let earlier = source.commit().await;
     assert!(earlier.is_replaced && !later.is_replaced);
     assert_eq!(
-        source.step(WorkerStep::List).await,
+        source.step(WorkerJob::List).await,
         [earlier.clone(), later.clone()]
     );
 
     for _ in 0..2 {
-        source
-            .step(WorkerStep::Forget(vec![later.id.clone()]))
-            .await;
+        source.step(WorkerJob::Forget(vec![later.id.clone()])).await;
     }
     source.run(WorkerJob::Verify(earlier.id.clone())).await;
-    assert_eq!(source.step(WorkerStep::List).await, [earlier]);
+    assert_eq!(source.step(WorkerJob::List).await, [earlier]);
 
     // The kind of failure depends on the store.
     assert!(source.perform(WorkerJob::Verify(later.id)).await.is_err());
@@ -110,11 +109,7 @@ async fn only_committed_snapshots_are_listed(source: &mut Session<'_>) {
 
 async fn wrong_password_is_reported(source: &mut Session<'_>) {
     source.password = "wrong";
-    for job in [
-        draft(true),
-        WorkerJob::Step(WorkerStep::List),
-        WorkerJob::RequireRepository,
-    ] {
+    for job in [draft(true), WorkerJob::List, WorkerJob::RequireRepository] {
         source.fails(job, JobFailureKind::WrongPassword).await;
     }
 
@@ -160,7 +155,7 @@ async fn switch_needs_the_prepared_snapshot(source: &mut Session<'_>, target: &m
 
 async fn overwrite_needs_a_writable_mount(source: &mut Session<'_>, target: &mut Session<'_>) {
     let id = source.snapshot_of("replacement").await;
-    let compare = WorkerJob::Step(WorkerStep::Compare(id.clone()));
+    let compare = WorkerJob::Compare(id.clone());
     assert!(target.perform(compare.clone()).await.is_err());
 
     target.run(WorkerJob::RequireRemovable).await;
@@ -177,7 +172,7 @@ async fn overwrite_needs_a_writable_mount(source: &mut Session<'_>, target: &mut
 }
 
 async fn damaged_snapshot_changes_no_data(source: &mut Session<'_>, target: &mut Session<'_>) {
-    let intact = source.step(WorkerStep::List).await;
+    let intact = source.step(WorkerJob::List).await;
     let id = source.snapshot_of("soon damaged").await;
     let call = FileCall::Write(format!("{DEPLOYMENT}/{MOUNT}/snapshots/{id}"));
     let written = source.world.repositories.call(&call, vec![0; 100]).await;
@@ -190,7 +185,7 @@ async fn damaged_snapshot_changes_no_data(source: &mut Session<'_>, target: &mut
     assert_eq!(target.data(), "kept");
 
     for count in [1, 0] {
-        assert_eq!(source.step(WorkerStep::List).await.len(), intact.len());
+        assert_eq!(source.step(WorkerJob::List).await.len(), intact.len());
         assert_eq!(source.run(WorkerJob::Repair).await.damaged_files, count);
     }
 }
@@ -282,8 +277,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    async fn step(&mut self, step: WorkerStep) -> Vec<VolumeSnapshot> {
-        self.run(WorkerJob::Step(step)).await.reply.snapshots
+    async fn step(&mut self, step: WorkerJob) -> Vec<VolumeSnapshot> {
+        self.run(step).await.snapshots
     }
 
     async fn recheck(&mut self) -> bool {
@@ -291,7 +286,7 @@ impl<'a> Session<'a> {
     }
 
     async fn commit(&mut self) -> VolumeSnapshot {
-        self.step(WorkerStep::Commit).await.remove(0)
+        self.step(WorkerJob::Commit).await.remove(0)
     }
 
     /// Writes `data`, and returns the ID of a snapshot of it.
@@ -303,10 +298,7 @@ impl<'a> Session<'a> {
 
     /// Restores a snapshot, and returns its data.
     async fn restore(&mut self, id: String) -> String {
-        let restore = WorkerStep::Restore {
-            id,
-            trusts_times: false,
-        };
+        let restore = WorkerJob::Restore(id);
         self.step(restore).await;
         self.data()
     }
@@ -320,19 +312,23 @@ fn draft(precedes_pause: bool) -> WorkerJob {
 }
 
 fn seal() -> WorkerJob {
-    WorkerJob::Seal {
+    WorkerJob::Seal(SnapshotLabel {
         at: LATER,
         is_replaced: false,
         deployment: Some(DESCRIPTION.to_owned()),
-    }
+        ..SnapshotLabel::default()
+    })
 }
 
-fn capture(is_still: bool) -> WorkerStep {
-    WorkerStep::Capture {
+fn capture(is_still: bool) -> WorkerJob {
+    WorkerJob::Capture {
         is_still,
-        at: EARLIER,
         origin: ORIGIN.to_owned(),
-        is_replaced: true,
-        deployment: None,
+        label: SnapshotLabel {
+            at: EARLIER,
+            is_replaced: true,
+            deployment: None,
+            ..SnapshotLabel::default()
+        },
     }
 }

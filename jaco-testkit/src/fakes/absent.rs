@@ -19,6 +19,7 @@ use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::mailer::Mail;
+use jaco_core::ports::mailer::RecipientRejection;
 use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::webhook::WebhookReply;
@@ -26,6 +27,7 @@ use jaco_core::ports::{
     BackupStore, BackupStoreError, ContainerExec, ContainerLogs, HostError, Mailer, Measured,
     Meter, Probe, RuntimeError, SystemProbe, Webhook,
 };
+use jaco_core::time::Timestamp;
 use jaco_core::trace::TraceParent;
 use jaco_core::volumes::OwnedVolume;
 use jaco_daemon::ports::{BackupError, BackupMedia, Tracer};
@@ -132,6 +134,8 @@ impl SystemProbe for Absent {
 
 impl Meter for Absent {
     fn record(&self, _: Measured) {}
+
+    fn record_revocation(&self, _revoked_at: Timestamp) {}
 }
 
 impl Tracer for Absent {
@@ -153,7 +157,7 @@ impl Webhook for Absent {
 
 #[async_trait]
 impl Mailer for Absent {
-    async fn send(&self, _: Mail) -> Result<(), String> {
+    async fn send(&self, _: Mail) -> Result<Vec<RecipientRejection>, String> {
         Err(UNSUPPORTED.to_owned())
     }
 }

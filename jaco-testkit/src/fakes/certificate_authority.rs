@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use jaco_core::cluster::certs::{AccountKey, Challenge, Stage};
 use jaco_core::id::Domain;
 use jaco_core::ingress::certs::{Leaf, RenewalAdvice};
+use jaco_core::ports::certificate_authority::Validation;
 use jaco_core::ports::certificate_authority::{PlacedOrder, Progress, Refusal};
 use jaco_core::ports::{CertificateAuthority, Clock};
 use parking_lot::{Mutex, MutexGuard};
@@ -76,7 +77,13 @@ impl CertificateAuthority for FakeAuthority {
         Ok(format!("account {}", state.accounts - 1).into_bytes())
     }
 
-    async fn order(&self, credentials: &[u8], _: &Domain) -> Result<PlacedOrder, Refusal> {
+    async fn order(
+        &self,
+        credentials: &[u8],
+        _: &Domain,
+        _: Option<&str>,
+        _: Validation,
+    ) -> Result<PlacedOrder, Refusal> {
         let mut state = self.known(credentials)?;
         let number = state.orders.len();
         let url = format!("{}/order/{number}", self.directory);
@@ -101,6 +108,7 @@ impl CertificateAuthority for FakeAuthority {
         order: &str,
         domain: &Domain,
         key: &str,
+        _: Validation,
     ) -> Result<Progress, Refusal> {
         let now = self.clock.now();
         let mut state = self.known(credentials)?;

@@ -14,6 +14,7 @@ use jaco_core::images::layers::LayeredImage;
 use jaco_core::manifest::labels::CLUSTER_LABEL;
 use jaco_core::manifest::spec::{Healthcheck, Resources};
 use jaco_core::node::health::usage::Counters;
+use jaco_core::ports::container_runtime::LastRead;
 use jaco_core::ports::container_runtime::{
     Archive, ContainerNetwork, ContainerRequest, ContainerStatus, Disk, ExportedImage,
     HealthStatus, ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,
@@ -391,6 +392,20 @@ impl ContainerRuntime for FakeRuntime {
         let (sender, wakes) = mpsc::unbounded();
         self.engine()?.watchers.push((cluster.clone(), sender));
         Ok(Box::new(FakeEvents(wakes)))
+    }
+
+    async fn image_volumes(&self, image: &str) -> Result<Vec<String>, RuntimeError> {
+        let _ = image;
+        Ok(Vec::new())
+    }
+
+    async fn remove_after(
+        &self,
+        container_id: &str,
+        last_read: LastRead<'_>,
+    ) -> Result<(), RuntimeError> {
+        last_read.await;
+        self.remove(container_id).await
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::traffic::Responses;
 use jaco_core::id::ReplicaId;
+use jaco_core::ingress::response_samples::ResponseSamples;
 use jaco_core::ingress::{InFlight, RouteTable};
 use jaco_core::manifest::spec::Protocol;
 use jaco_core::ports::IngressProxy;
@@ -91,5 +92,9 @@ impl IngressProxy for FakeIngress {
 
     async fn leave(&self, _: Duration) {
         self.0.lock().tables.clear();
+    }
+
+    fn take_response_samples(&self) -> ResponseSamples {
+        ResponseSamples::default()
     }
 }

@@ -75,6 +75,7 @@ impl NodePki for FakePki {
         ca: CertifiedKey<'_>,
         _: CertifiedKey<'_>,
         hostname: &str,
+        _: Option<&str>,
     ) -> Result<String, PkiError> {
         Ok(format!("{hostname} by {}", ca.cert))
     }

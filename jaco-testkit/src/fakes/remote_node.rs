@@ -1,5 +1,6 @@
 //! The calls of one member to another, with the timeouts and errors of the real client.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -195,6 +196,14 @@ impl<L: NodeLink> NodeVolumes for FakeRemoteNode<L> {
         let answer = self.within(LIST_TIMEOUT, |peer| async move {
             peer.node.volumes().list().await
         });
+        as_text(answer.await)
+    }
+
+    async fn labels(&self, id: &VolumeId) -> Result<Option<BTreeMap<String, String>>, String> {
+        let id = id.clone();
+        let answer = self
+            .0
+            .carry(move |peer| async move { peer.node.volumes().labels(&id).await });
         as_text(answer.await)
     }
 

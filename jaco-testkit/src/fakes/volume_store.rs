@@ -160,4 +160,15 @@ impl VolumeHelpers for FakeRuntime {
     fn uptime(&self) -> Result<Duration, RuntimeError> {
         Ok(Duration::from_secs(86_400))
     }
+
+    async fn derive_volume(
+        &self,
+        _volume: &str,
+        _command: &VolumeCheck,
+        _source: &str,
+        _source_path: &str,
+    ) -> Result<(i64, String), RuntimeError> {
+        let reason = "this runtime cannot fill one volume from another";
+        Err(RuntimeError::Refused(reason.to_owned()))
+    }
 }

@@ -5,13 +5,11 @@ use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use jaco_core::ports::RuntimeError;
-use jaco_core::ports::volume_copies::{
-    RepositoryFiles, VolumeWorker, WorkerMounts, WorkerReply, WorkerRequest, WorkerStep,
-};
+use jaco_core::ports::volume_copies::{RepositoryFiles, VolumeWorker, WorkerMounts};
+use jaco_core::ports::volume_worker::SnapshotLabel;
 use jaco_core::ports::volume_worker::{
     JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
 };
-use jaco_core::time::Timestamp;
 
 use super::absent::UNSUPPORTED;
 use super::snapshots::{FakeSnapshot, SnapshotFolder};
@@ -41,17 +39,6 @@ struct SnapshotDraft {
 
 #[async_trait]
 impl VolumeWorker for FakeWorker {
-    async fn run(
-        &mut self,
-        request: &WorkerRequest,
-        files: &dyn RepositoryFiles,
-    ) -> Result<WorkerReply, String> {
-        match self.perform(&request.into(), files).await {
-            Ok(outcome) => Ok(outcome.reply),
-            Err(failure) => Err(failure.message),
-        }
-    }
-
     async fn perform(
         &mut self,
         request: &JobRequest,
@@ -95,7 +82,29 @@ impl FakeWorker {
         let name = &folder.request.volume;
         let mut outcome = JobOutcome::default();
         match &folder.request.job {
-            WorkerJob::Step(step) => outcome.reply = self.run_step(folder, step).await?,
+            WorkerJob::Capture { origin, label, .. } => {
+                self.begin(folder, origin).await?;
+                self.draft(name)?.seal(label);
+            }
+            WorkerJob::Commit => {
+                let draft = self.drafts.remove(name).filter(|draft| draft.is_sealed);
+                let draft = draft.ok_or_else(|| JobFailure::other("no snapshot is complete"))?;
+                outcome.snapshots = vec![folder.publish(draft.snapshot).await?];
+            }
+            WorkerJob::List => {
+                if folder.exists().await? {
+                    let intact = folder.all().await?.into_values().flatten();
+                    outcome.snapshots = intact.map(|snapshot| snapshot.description).collect();
+                    outcome.snapshots.sort_by_key(|snapshot| snapshot.at);
+                }
+            }
+            WorkerJob::Forget(ids) => folder.forget(ids).await?,
+            WorkerJob::Compare(id) => {
+                if folder.load(id).await?.data != self.data(name)? {
+                    return Err(JobFailure::other("the volume differs from the snapshot"));
+                }
+            }
+            WorkerJob::Deployment(id) => outcome.deployment = folder.load(id).await?.deployment,
             WorkerJob::RequireRepository => {
                 self.required.insert(name.clone());
                 folder.require().await?;
@@ -105,16 +114,10 @@ impl FakeWorker {
                 outcome.is_changed = self.data(name)? != self.draft(name)?.snapshot.data;
             }
             WorkerJob::Freeze => self.draft(name)?.snapshot.data = self.data(name)?,
-            WorkerJob::Seal {
-                at,
-                is_replaced,
-                deployment,
-            } => self
-                .draft(name)?
-                .seal(*at, *is_replaced, deployment.as_deref()),
+            WorkerJob::Seal(label) => self.draft(name)?.seal(label),
             WorkerJob::Prepare(id) => self.prepare(folder, id).await?,
             WorkerJob::Switch(id) => self.switch(name, id)?,
-            WorkerJob::Overwrite(id) => self.overwrite(folder, id).await?,
+            WorkerJob::Overwrite(id) | WorkerJob::Restore(id) => self.overwrite(folder, id).await?,
             WorkerJob::DropPrepared => self.change(name, |volume| volume.prepared = None)?,
             WorkerJob::Mark(to) => {
                 outcome.generation = self.with_mount(name, |volume| {
@@ -135,49 +138,6 @@ impl FakeWorker {
             _ => return Err(JobFailure::other(UNSUPPORTED)),
         }
         Ok(outcome)
-    }
-
-    async fn run_step(
-        &mut self,
-        folder: &SnapshotFolder<'_>,
-        step: &WorkerStep,
-    ) -> Result<WorkerReply, JobFailure> {
-        let name = &folder.request.volume;
-        let mut reply = WorkerReply::default();
-        match step {
-            WorkerStep::Capture {
-                at,
-                origin,
-                is_replaced,
-                deployment,
-                ..
-            } => {
-                self.begin(folder, origin).await?;
-                self.draft(name)?
-                    .seal(*at, *is_replaced, deployment.as_deref());
-            }
-            WorkerStep::Commit => {
-                let draft = self.drafts.remove(name).filter(|draft| draft.is_sealed);
-                let draft = draft.ok_or_else(|| JobFailure::other("no snapshot is complete"))?;
-                reply.snapshots.push(folder.publish(draft.snapshot).await?);
-            }
-            WorkerStep::List => {
-                if folder.exists().await? {
-                    let intact = folder.all().await?.into_values().flatten();
-                    reply.snapshots = intact.map(|snapshot| snapshot.description).collect();
-                    reply.snapshots.sort_by_key(|snapshot| snapshot.at);
-                }
-            }
-            WorkerStep::Forget(ids) => folder.forget(ids).await?,
-            WorkerStep::Restore { id, .. } => self.overwrite(folder, id).await?,
-            WorkerStep::Compare(id) => {
-                if folder.load(id).await?.data != self.data(name)? {
-                    return Err(JobFailure::other("the volume differs from the snapshot"));
-                }
-            }
-            WorkerStep::Deployment(id) => reply.deployment = folder.load(id).await?.deployment,
-        }
-        Ok(reply)
     }
 
     async fn begin(&mut self, folder: &SnapshotFolder<'_>, origin: &str) -> Result<(), JobFailure> {
@@ -272,11 +232,15 @@ impl FakeWorker {
 }
 
 impl SnapshotDraft {
-    fn seal(&mut self, at: Timestamp, is_replaced: bool, deployment: Option<&str>) {
+    fn seal(&mut self, label: &SnapshotLabel) {
         let snapshot = &mut self.snapshot;
-        snapshot.deployment = deployment.unwrap_or_default().to_owned();
-        snapshot.description.at = at;
-        snapshot.description.is_replaced = is_replaced;
+        snapshot.deployment = label.deployment.clone().unwrap_or_default();
+        snapshot.description.at = label.at;
+        snapshot.description.is_replaced = label.is_replaced;
+        snapshot
+            .description
+            .migrations
+            .clone_from(&label.migrations);
         snapshot.description.bytes = (snapshot.data.len() + snapshot.deployment.len()) as u64;
         self.is_sealed = true;
     }

@@ -24,6 +24,16 @@ impl HostLookup for FakeLookup {
         let known = self.0.get(&name.to_ascii_lowercase());
         Ok(known.cloned().unwrap_or_default())
     }
+
+    async fn alias_target(&self, name: &str) -> Option<String> {
+        let _ = name;
+        None
+    }
+
+    async fn lacks_text(&self, name: &str, value: &str) -> bool {
+        let _ = (name, value);
+        false
+    }
 }
 
 /// Web servers by address. Each responds with 404 to pages that it does not have.

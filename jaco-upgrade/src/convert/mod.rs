@@ -4,6 +4,7 @@
 //! the result. It fails if that drops a field, breaks an invariant or loses a blob.
 
 mod deployments;
+mod migrations;
 mod records;
 mod state;
 mod volumes;

@@ -99,8 +99,11 @@ fn convert_incidents(old: &ClusterState, new: &mut Value) {
         let topic = &incident.topic;
 
         match topic.exact() {
-            // A state with such a record does not convert, so the problem is over.
-            (IncidentKind::RecordUnreadable, _) => drop(take(Some(incidents), &number.to_string())),
+            // A state with an unreadable record does not convert, and a failover now takes a
+            // newer backup.
+            (IncidentKind::RecordUnreadable | IncidentKind::BackupNewer, _) => {
+                take(Some(incidents), &number.to_string());
+            }
             (kind, subject) => {
                 incidents[number.to_string()]["topic"] = json!({
                     "kind": kind, "subject": subject, "node": topic.node, "rollout": topic.rollout,

@@ -16,7 +16,7 @@ use jaco_core::manifest::{Bundle, parse};
 use serde::Deserialize;
 use serde_json::{Error, Value, json};
 
-use super::{each, take};
+use super::{each, migrations, take};
 
 /// The index of the last use on each node, by volume.
 type Holders = BTreeMap<String, BTreeMap<NodeName, u64>>;
@@ -90,6 +90,7 @@ pub(super) fn convert(new: &mut Value) -> Result<(), Error> {
         for pointer in &pointers {
             if let Some(deployment) = new.pointer_mut(pointer) {
                 convert_deployment(deployment, &mut volumes, &members)?;
+                migrations::convert(deployment)?;
             }
         }
         if !volumes.is_empty() {
@@ -193,7 +194,6 @@ fn instances(
 
 impl Accounts {
     fn instances(&self, name: &str) -> BTreeMap<NodeName, Instance> {
-        let instance = |state, last_used| Instance { state, last_used };
         let record = self.records.get(name);
         let lost_with = record.and_then(|record| record.lost_with.as_ref());
 
@@ -229,6 +229,14 @@ impl Accounts {
     }
 }
 
+fn instance(state: InstanceState, last_used: u64) -> Instance {
+    Instance {
+        state,
+        first_used: 0,
+        last_used,
+    }
+}
+
 fn add_host_instance(
     volumes: &mut Volumes,
     path: &str,
@@ -246,7 +254,7 @@ fn add_host_instance(
     volume.source = VolumeSource::Host;
     volume
         .instances
-        .insert(node.clone(), Instance { state, last_used });
+        .insert(node.clone(), instance(state, last_used));
 }
 
 fn volume_of<'a>(
@@ -374,10 +382,10 @@ fn add_used_instances(
         let volume = volume_of(volumes, &spec.volumes[key].engine_name, key, source);
         let state = InstanceState::Unverified;
 
-        volume.instances.entry(node.clone()).or_insert(Instance {
-            state,
-            last_used: 0,
-        });
+        volume
+            .instances
+            .entry(node.clone())
+            .or_insert(instance(state, 0));
         volume.history.files_of = replica["revision"]
             .as_u64()
             .filter(|_| source == VolumeSource::Bind);

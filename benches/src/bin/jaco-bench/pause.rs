@@ -1,5 +1,6 @@
-//! `make bench NAME=pause`: the longest pause of a PostgreSQL that has a standby copy and is under
-//! pgbench, on a file system without reflinks and on one with them.
+//! `make bench NAME=pause`: the rate of pgbench with the default standby copy, as a share of its
+//! rate without one, and the longest pause of the PostgreSQL. It runs on a file system without
+//! reflinks and on one with them.
 //!
 //! A loop in the database's container writes the time every 10 ms. The longest gap is the pause.
 
@@ -44,14 +45,15 @@ fn measure(file_system: &str) -> Result<()> {
     let host = bed.host(1);
     let project = Project::new("bpause")?;
     deploy_database(&bed, &project)?;
-    apply(host, &project, "volumes: {db: {standby: 5s, pause: 60s}}\n")?;
-    let first_copy = standby_after(host, &Value::Null)?;
+    let rate_without = rate(host)?;
 
+    apply(host, &project, "")?;
+    let first_copy = standby_after(host, &Value::Null)?;
     let beats = heartbeat_file(&bed)?;
     let beats_before = fs::read_to_string(&beats)?.lines().count();
-    let seconds = setting("JACO_BENCH_SECONDS", 120).to_string();
-    pgbench(host, PORT, &["--client", "4", "--time", &seconds])?;
-    standby_after(host, &first_copy)?;
+    let rate_with = rate(host)?;
+    let row = &host.jaco_json(&["volume", "status"])?["volumes"][0];
+    ensure!(row["standby_at"] != first_copy, "no copy was taken: {row}");
 
     let beats = fs::read_to_string(&beats)?;
     let times: Vec<f64> = beats
@@ -59,14 +61,30 @@ fn measure(file_system: &str) -> Result<()> {
         .skip(beats_before)
         .flat_map(str::parse)
         .collect();
-    let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
+    let pause = times
+        .windows(2)
+        .map(|pair| pair[1] - pair[0])
+        .fold(0.0, f64::max);
+    Row::new(&format!("pause_{file_system}"), pause, "s").print();
     Row::new(
-        &format!("pause_{file_system}"),
-        gaps.fold(0.0, f64::max),
-        "s",
+        &format!("rate_{file_system}"),
+        100.0 * rate_with / rate_without,
+        "%",
     )
     .print();
     Ok(())
+}
+
+/// Returns the transactions per second over the default interval of a copy, and its duration.
+fn rate(host: &Host) -> Result<f64> {
+    query(host, PORT, "CHECKPOINT")?;
+    let seconds = setting("JACO_BENCH_SECONDS", 420).to_string();
+    let report = pgbench(host, PORT, &["--client", "4", "--time", &seconds])?;
+
+    let (_, rate) = report
+        .split_once("tps = ")
+        .context("pgbench has printed no rate")?;
+    Ok(rate.split(' ').next().unwrap_or_default().parse()?)
 }
 
 fn deploy_database(bed: &Bed, project: &Project) -> Result<()> {
@@ -79,7 +97,7 @@ fn deploy_database(bed: &Bed, project: &Project) -> Result<()> {
     project.write("compose.yaml", &compose)?;
 
     let host = bed.host(1);
-    apply(host, project, "")?;
+    apply(host, project, "standby: off\n")?;
     poll_ok(TIMEOUT, "the database answers", || {
         query(host, PORT, "SELECT 1")
     })?;
@@ -90,6 +108,7 @@ fn deploy_database(bed: &Bed, project: &Project) -> Result<()> {
         PORT,
         &["--initialize", "--init-steps", "dtgvp", "--scale", &scale],
     )
+    .map(drop)
 }
 
 fn apply(host: &Host, project: &Project, settings: &str) -> Result<()> {

@@ -31,20 +31,20 @@ impl ReleaseRecord {
         record.release = new.number;
         record.predecessor = self.last_served();
         record.outcome = ReleaseOutcome::Unproven;
-        record.lacks_jobs = false;
+
         if !has_same_files && edit != Some(ReleaseEdit::Variables) {
             record.files = new.number;
         }
         if edit != Some(ReleaseEdit::Variables) {
             record.earlier_code = record.predecessor;
             for name in changed_versions(&old.spec, &new.spec) {
-                record.overtaken.remove(name);
+                record.migrations.remove(name);
             }
         }
         record
     }
 
-    fn after_return(&self, target: &Self, old: &Revision, new: &Revision) -> Self {
+    fn after_return(&self, target: &Self, new: &Revision) -> Self {
         let is_automatic = new.identity == Identity::system();
         let is_forward = target.release > self.release;
         let mut record = target.clone();
@@ -67,21 +67,7 @@ impl ReleaseRecord {
         if is_forward && !is_automatic {
             record.predecessor = self.last_served();
             record.earlier_code = record.predecessor;
-            record.lacks_jobs |= !target.has_served();
         }
-        if record.lacks_jobs {
-            record.overtaken.clear();
-            return record;
-        }
-
-        let migrates = |name: &&ServiceName| {
-            let service = &new.spec.services[*name];
-            service.kind == ServiceKind::Job || !service.pre_start.is_empty()
-        };
-        let changed = changed_versions(&old.spec, &new.spec).filter(migrates);
-        record
-            .overtaken
-            .extend(changed.chain(&self.overtaken).cloned());
         record
     }
 
@@ -156,7 +142,7 @@ impl Deployment {
             Rollback(to) | Undelete(to)
                 if let Some((_, target)) = earlier.range(..=to).next_back() =>
             {
-                last.after_return(target, old, new)
+                last.after_return(target, new)
             }
             Scale { .. } | Restart(_) | NewFile { .. } => last.after_operation(old, new),
             _ => last.after_update(old, new),
@@ -197,15 +183,11 @@ impl Deployment {
 
     /// Returns true if the current revision has no stage or rollout left, and no migration job.
     pub(crate) fn is_settled(&self) -> bool {
-        self.revision().was_accepted()
-            && !self.rollouts.keys().any(|name| self.has_open_rollout(name))
-            && self.has_completed_migration_jobs()
-    }
-
-    pub(crate) fn has_completed_migration_jobs(&self) -> bool {
         let mut jobs = self.spec().migration_jobs();
 
-        jobs.all(|name| self.completed_job(name).is_some())
+        self.revision().was_accepted()
+            && !self.rollouts.keys().any(|name| self.has_open_rollout(name))
+            && jobs.all(|name| self.completed_job(name).is_some())
     }
 
     /// Returns the number of replicas that the files of the current release ask for.
@@ -234,20 +216,6 @@ impl Deployment {
             && services
                 .values()
                 .all(|service| service.replicas == 0 || service.kind == ServiceKind::Job)
-    }
-
-    /// Returns true if a job counts as completed when another version of it has ended.
-    pub(crate) fn skips_job(&self, name: &ServiceName) -> bool {
-        self.is_overtaken(name) || self.is_rollback_on_newer_data()
-    }
-
-    pub(crate) fn is_rollback_on_newer_data(&self) -> bool {
-        self.is_rolled_back() && !self.release().lacks_jobs
-    }
-
-    /// Returns true if the data has had a later migration of this service.
-    pub(crate) fn is_overtaken(&self, name: &ServiceName) -> bool {
-        self.release().overtaken.contains(name)
     }
 
     /// Returns true if the current release is not the last healthy one.

@@ -1,57 +1,20 @@
-//! Finds the copies that a volume gets, and the data that has none.
-//!
-//! Without a key in `jaco.yaml`, a volume is backed up once there is a store, and has a standby
-//! copy once there is a second node. Neither needs another deploy.
+//! Finds the data that has only one copy.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
+use super::copy_policies::is_split;
 use crate::cluster::ClusterState;
 use crate::id::ServiceName;
+use crate::manifest::spec::VolumeSpec;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceKind, ServiceSpec};
 use crate::manifest::storage::MountStorage;
-use crate::manifest::volume_policy::BackupPolicy;
 use crate::notice::Notice;
-
-impl ClusterState {
-    /// Returns the backups that a volume gets.
-    pub fn backup_policy<'a>(
-        &self,
-        spec: &'a DeploymentSpec,
-        key: &str,
-    ) -> Option<&'a BackupPolicy> {
-        let backup = spec.policy(key)?.backup.as_ref()?;
-
-        let is_possible = || self.has_writable_store() && !is_split(spec, key);
-        (!backup.is_implied || is_possible()).then_some(backup)
-    }
-
-    /// Returns the interval of the standby copy that a volume gets.
-    pub fn standby_interval(&self, spec: &DeploymentSpec, key: &str) -> Option<Duration> {
-        let policy = spec.policy(key)?;
-        let is_possible = || self.nodes.len() > 1 && !is_split(spec, key);
-
-        policy
-            .standby
-            .filter(|_| !policy.is_standby_implied || is_possible())
-    }
-
-    /// Returns true if a volume is backed up before an update that may change it.
-    pub(crate) fn saves_before_update(&self, spec: &DeploymentSpec, key: &str) -> bool {
-        self.backup_policy(spec, key)
-            .is_some_and(|backup| backup.on_update.unwrap_or(self.has_writable_store()))
-    }
-
-    fn has_writable_store(&self) -> bool {
-        self.volume_copies.store.is_some() && !self.has_read_only_store()
-    }
-}
 
 /// The places on a node that copies do not include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DataPlace {
-    /// The volumes without a name of a service with several replicas.
-    UnnamedVolume,
+    /// A volume of which each replica or node has its own.
+    OwnVolume,
     HostPath,
 }
 
@@ -75,7 +38,7 @@ pub(crate) fn local_data((name, service): (&ServiceName, &ServiceSpec)) -> BTree
     let volumes = service
         .volume_mounts()
         .filter(|mount| service.has_volume_per_replica(mount.key))
-        .map(|mount| data(DataPlace::UnnamedVolume, mount.target));
+        .map(|mount| data(DataPlace::OwnVolume, mount.target));
     let paths = service
         .container
         .mounts
@@ -125,7 +88,7 @@ pub fn left_out(spec: &DeploymentSpec) -> Vec<UnprotectedData> {
         .map(|data| {
             let name = format!("{deployment}/{}:{}", data.service, data.path);
             let what = match data.place {
-                DataPlace::UnnamedVolume => "each replica has its own volume there",
+                DataPlace::OwnVolume => "each replica or node has its own volume there",
                 DataPlace::HostPath => {
                     "it is a path of the host or a volume that JACO does not manage"
                 }
@@ -134,7 +97,7 @@ pub fn left_out(spec: &DeploymentSpec) -> Vec<UnprotectedData> {
             UnprotectedData {
                 problem: format!("{name} has only one copy, and is in no backup: {what}"),
                 advice: format!(
-                    "move its data to a named volume, or list {} as `disposable` in jaco.yaml",
+                    "move its data to a named volume on one node, or list {} as `disposable` in jaco.yaml",
                     data.path
                 ),
                 name,
@@ -182,12 +145,6 @@ fn without_store(state: &ClusterState, spec: &DeploymentSpec) -> Option<Unprotec
     })
 }
 
-/// Returns true for a volume of which each of several nodes may have its own.
-fn is_split(spec: &DeploymentSpec, key: &str) -> bool {
-    spec.mounting(key)
-        .any(|(_, service)| spec.splits_volumes(service))
-}
-
 fn is_written(spec: &DeploymentSpec, key: &str) -> bool {
     spec.services.values().any(|service| {
         let mut mounts = service.volume_mounts();
@@ -203,7 +160,24 @@ fn uncopied(
     (name, service): (&ServiceName, &ServiceSpec),
 ) -> BTreeSet<LocalData> {
     let mut all = local_data((name, service));
-    all.retain(|data| data.place == DataPlace::UnnamedVolume);
+    all.retain(|data| data.place == DataPlace::OwnVolume);
+
+    let per_node = service.volume_mounts().filter(|mount| {
+        let is_plain = spec
+            .volumes
+            .get(mount.key)
+            .is_some_and(VolumeSpec::is_plain);
+        let is_backed_up = spec
+            .policy(mount.key)
+            .and_then(|policy| policy.backup.as_ref())
+            .is_some_and(|backup| !backup.is_implied);
+        !mount.read_only && is_plain && is_split(spec, mount.key) && !is_backed_up
+    });
+    all.extend(per_node.map(|mount| LocalData {
+        place: DataPlace::OwnVolume,
+        service: name.clone(),
+        path: mount.target.to_owned(),
+    }));
 
     let on_host = service.container.mounts.iter().filter(|mount| {
         let has_driver = || {

@@ -1,6 +1,5 @@
 //! Keeps the [record of each revision's release](crate::cluster::releases).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::access::Rights;
@@ -16,6 +15,7 @@ use crate::manifest::Bundle;
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
 use crate::time::Timestamp;
+use crate::volumes::decide::migrations;
 
 /// Records the revisions that have run for their `monitor` time by now.
 ///
@@ -77,61 +77,15 @@ pub(super) fn conclude(deployment: &mut Deployment) {
 
     let is_healthy = deployment.ran_whole == Some(current);
     let has_served = deployment.is_serving_release();
-    let has_its_jobs = deployment.has_completed_migration_jobs();
+
     deployment.change_release(current, |record| {
         if has_served {
             record.outcome = ReleaseOutcome::Served;
-            record.lacks_jobs &= !has_its_jobs;
         }
         if is_healthy {
             record.upgraded.clear();
         }
     });
-    record_jobs(deployment);
-}
-
-/// Records when the migration jobs of the current revision have passed. They include the work of
-/// the earlier releases' jobs.
-fn record_jobs(deployment: &mut Deployment) {
-    let spec = Arc::clone(deployment.spec());
-    let passed: Option<BTreeMap<_, _>> = spec
-        .migration_jobs()
-        .filter(|name| !deployment.is_overtaken(name))
-        .map(|name| Some((name.clone(), deployment.completed_job(name)?.seen_at)))
-        .collect();
-    if let Some(passed) = passed.filter(|passed| !passed.is_empty()) {
-        record_passed(deployment, deployment.current, &passed);
-    }
-}
-
-/// Records a migration job that has passed after another revision replaced its own.
-pub(crate) fn record_late_job(deployment: &mut Deployment, before: &Replica, job: &Replica) {
-    if job.has_completed()
-        && !before.has_completed()
-        && !deployment.is_up_to_date(job)
-        && deployment.spec_of(job).is_migration_job(&job.service)
-        && deployment.revisions.contains_key(&job.revision)
-    {
-        let passed = [(job.service.clone(), job.seen_at)].into();
-        record_passed(deployment, job.revision, &passed);
-    }
-}
-
-fn record_passed(
-    deployment: &mut Deployment,
-    revision: u64,
-    passed: &BTreeMap<ServiceName, Timestamp>,
-) {
-    let release = deployment.release_of(revision).release;
-
-    for (number, earlier) in deployment.releases() {
-        deployment.change_release(number, |record| {
-            record.lacks_jobs &= earlier.release > release;
-            if earlier.release == release {
-                record.jobs_passed_at.extend(passed.clone());
-            }
-        });
-    }
 }
 
 /// Records the release of a new revision. Without `sizes`, they follow from its cause.
@@ -146,6 +100,7 @@ pub(super) fn begin(
 
     let mut record = deployment.next_release(&earlier, &revision);
     record.sizes = sizes.unwrap_or(record.sizes);
+    migrations::add_versions(deployment, &mut record);
     if revision.cause == RevisionCause::Apply && applies_files(&revision.bundle) {
         record.applied_with = update_token(state, &revision.spec, &revision.identity);
     }

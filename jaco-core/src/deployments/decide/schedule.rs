@@ -249,7 +249,7 @@ fn place(
     };
 
     // The record of a job can be gone, as after a deletion, while the data has a later migration.
-    if deployment.spec().is_migration_job(service) && deployment.is_overtaken(service) {
+    if deployment.spec().is_migration_job(service) && deployment.skips_job(service) {
         observed.generation = generation;
         observed.state = ReplicaState::Completed;
     }

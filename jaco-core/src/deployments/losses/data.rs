@@ -79,7 +79,8 @@ impl ServiceChange<'_> {
 
             // A service that only reads a volume may stop doing so, but must not read an empty one.
             match named_volumes(self.spec, new).find(|(other, _)| other.target == mount.target) {
-                Some((_, other)) => other != volume && (!mount.read_only || !exists(other)),
+                Some((_, other)) if other != volume => !mount.read_only || !exists(other),
+                Some((other, _)) => !mount.read_only && subpath(other) != subpath(mount),
                 None => {
                     !mount.read_only
                         && !self
@@ -95,7 +96,10 @@ impl ServiceChange<'_> {
                 exists(volume) && !self.old.disposable.contains(&mount.target)
             })
             .filter(is_left)
-            .map(|(mount, volume)| self.data(&mount.target, LostPlace::Volume(volume.into())))
+            .map(|(mount, volume)| match mount.source {
+                MountSource::Files(_) => self.data(&mount.target, LostPlace::Bind(volume.into())),
+                _ => self.data(&mount.target, LostPlace::Volume(volume.into())),
+            })
             .collect()
     }
 
@@ -216,6 +220,13 @@ impl ServiceChange<'_> {
             target: target.to_owned(),
             place,
         }
+    }
+}
+
+fn subpath(mount: &Mount) -> Option<&String> {
+    match &mount.source {
+        MountSource::Volume { subpath, .. } => subpath.as_ref(),
+        _ => None,
     }
 }
 

@@ -102,6 +102,8 @@ pub enum Loss {
 pub enum LostPlace {
     /// The volume with this Docker name.
     Volume(String),
+    /// The volume with this Docker name, which holds a bind with files of the project.
+    Bind(String),
     /// The volume with this Docker name, below a new mount.
     HiddenIn(String),
     /// A path of the host, or an external volume.
@@ -158,6 +160,11 @@ impl Loss {
             Self::Data { target, place, .. } => match place {
                 LostPlace::Volume(name) => {
                     format!("to keep it, mount a volume with `name: {name}` at {target}")
+                }
+                LostPlace::Bind(_) => {
+                    "to keep it, copy it with `jaco backup export` and `jaco backup \
+                    import`"
+                        .into()
                 }
                 LostPlace::HiddenIn(_) => "move those files out of the way first".into(),
                 LostPlace::Host(_) => "to keep it, mount it again".into(),
@@ -227,7 +234,7 @@ impl fmt::Display for Loss {
                 target,
                 place,
             } => match place {
-                LostPlace::Volume(name) | LostPlace::Host(name) => write!(
+                LostPlace::Volume(name) | LostPlace::Bind(name) | LostPlace::Host(name) => write!(
                     f,
                     "{service} no longer has its data at {target}, which stays in {name}"
                 ),

@@ -17,6 +17,7 @@ pub(crate) mod protection;
 mod variables;
 
 use crate::cluster::ClusterState;
+use crate::cluster::deployment::Deployment;
 use crate::error::Error;
 use crate::ingress::login_servers;
 use crate::manifest::bundle::AcceptedLosses;
@@ -92,4 +93,21 @@ pub fn find(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec
         }));
     }
     losses.into_iter().collect()
+}
+
+/// Returns the data that services would no longer find after a rollback from a release that has
+/// served. A service that the rollback removes does not run without its data.
+pub(crate) fn of_rollback(
+    state: &ClusterState,
+    running: &Deployment,
+    bundle: &Bundle,
+    spec: &DeploymentSpec,
+) -> Vec<Loss> {
+    let mut losses = data::find(state, running, bundle, spec);
+
+    losses.retain(|loss| {
+        matches!(loss, Loss::Data { service, .. } if spec.services.contains_key(service))
+            && running.release().has_served()
+    });
+    losses
 }

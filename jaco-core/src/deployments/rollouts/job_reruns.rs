@@ -95,23 +95,12 @@ fn rerun(
 
     let jobs = Vec::from_iter(
         dependents(deployment, replaced)
-            .filter(|job| has_completed(job) && !is_outrun(deployment, job) && !reaches_data(job))
+            .filter(|job| has_completed(job) && !reaches_data(job))
+            // A later version may have changed a database outside the cluster.
+            .filter(|job| !deployment.is_overtaken(job))
             .cloned(),
     );
     for job in &jobs {
         retries::rerun_job(state, name, job);
     }
-}
-
-/// Returns true after a rollback from a later version of the job, which may have changed a database
-/// outside the cluster.
-fn is_outrun(deployment: &Deployment, job: &ServiceName) -> bool {
-    let current = deployment.release().release;
-    let mut later = deployment
-        .revisions
-        .values()
-        .filter(|revision| deployment.release_of(revision.number).release > current);
-
-    deployment.skips_job(job)
-        && later.any(|revision| deployment.spec().changes_service(&revision.spec, job))
 }

@@ -13,6 +13,7 @@ use crate::cluster::files::bind;
 use crate::cluster::kept_variables::renew;
 use crate::cluster::queries::kept_data::keeps_data;
 use crate::cluster::queries::project_secrets::reverted_secrets;
+use crate::deployments::losses::of_rollback;
 use crate::deployments::losses::{check_accepted, protection};
 use crate::deployments::previews::parent_notices;
 use crate::deployments::view::changes::{Change, changes};
@@ -155,8 +156,8 @@ pub(crate) fn choose_target(
     })
 }
 
-/// Checks that a rollback to revision `to` takes back only the protection that is `accepted`.
-pub(crate) fn check_protection(
+/// Checks that a rollback to revision `to` loses only the protection and data that is `accepted`.
+pub(crate) fn check_losses(
     state: &ClusterState,
     deployment: &Deployment,
     to: u64,
@@ -166,7 +167,10 @@ pub(crate) fn check_protection(
     let (target, _) = renewed_revision(deployment, to, scope)?;
     let spec = restored_spec(state, deployment, &target, scope);
 
-    let losses = Vec::from_iter(protection::find(deployment.spec(), &spec));
+    let mut losses = Vec::from_iter(protection::find(deployment.spec(), &spec));
+    if scope != RollbackScope::Data {
+        losses.extend(of_rollback(state, deployment, &target.bundle, &spec));
+    }
     check_accepted(accepted, &losses)
 }
 

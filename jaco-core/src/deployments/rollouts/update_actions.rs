@@ -279,7 +279,7 @@ fn roll_back(
 
     let mut released = deployment.clone();
     let earlier = take_partial_restore(&mut released).unwrap_or_default();
-    hooks::reopen_settled_steps(&mut released, to);
+
     state.deployments.insert(name.clone(), Arc::new(released));
     rollbacks::run(state, caller, name, to, RollbackScope::Data, renewed)?;
     source_drift::after_data_rollback(state, name);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::lifecycle as rollouts;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::{Deployment, RevisionCause};
+use crate::cluster::deployment::{Deployment, Phase, RevisionCause};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{HookRun, OpenStage, UpdateRecord};
 use crate::deployments::decide::{source_drift, tag_records};
@@ -32,11 +32,10 @@ pub(crate) fn begin(
     let before = previous
         .map(|previous| previous.update().clone())
         .unwrap_or_default();
-    let hooks_of = |number| deployment.revisions[&number].update.hooks.clone();
 
     let mut earlier = match deployment.revision().cause {
-        RevisionCause::Rollback(to) => hooks_of(to),
-        RevisionCause::Undelete(to) => overtaken_steps(deployment, hooks_of(to)),
+        RevisionCause::Rollback(to) => deployment.revisions[&to].update.hooks.clone(),
+        RevisionCause::Undelete(_) => Vec::new(),
         _ => before.hooks.clone(),
     };
     if previous.is_some_and(|previous| needs_all_verified(deployment, previous)) {
@@ -70,14 +69,6 @@ pub(crate) fn begin(
     source_drift::after_revision(state, deployment);
     state.deployments.insert(name.clone(), changed);
     Ok(())
-}
-
-/// Returns the steps that an undelete skips. A restore needs the times at which they passed.
-fn overtaken_steps(deployment: &Deployment, mut runs: Vec<HookRun>) -> Vec<HookRun> {
-    runs.retain(|run| {
-        run.kind == HookKind::PreStart && run.has_passed() && deployment.is_overtaken(&run.service)
-    });
-    runs
 }
 
 /// Returns true if services that have not changed must be verified again. A frontend can break with
@@ -117,7 +108,7 @@ fn add_rollouts(state: &ClusterState, deployment: &mut Deployment, record: &Upda
         let is_held =
             record.canaries.contains_key(name) || record.before_start(deployment, name).is_some();
 
-        let is_unwatched = is_interrupted(deployment, name) || ends_stop(deployment, name);
+        let is_unwatched = is_interrupted(deployment, name) || starts_new_version(deployment, name);
 
         let rerouted = deployment.rerouted_ports(name);
         if !rerouted.is_empty() {
@@ -144,13 +135,17 @@ fn is_interrupted(deployment: &Deployment, name: &ServiceName) -> bool {
             .any(|replica| deployment.is_up_to_date(replica))
 }
 
-/// Returns true if an update starts a stopped service in a new version.
-fn ends_stop(deployment: &Deployment, name: &ServiceName) -> bool {
+/// Returns true if an update starts a new version of a service that was stopped, or whose replicas
+/// a move or a restore has taken down.
+fn starts_new_version(deployment: &Deployment, name: &ServiceName) -> bool {
+    let mut replicas = deployment.replicas_of(name);
+    let is_down = replicas.all(|replica| replica.phase != Phase::Active);
+
     deployment.revision().is_update()
         && deployment.spec().services[name].replicas > 0
         && deployment
             .previous_version(name)
-            .is_some_and(|(old, _)| old.replicas == 0)
+            .is_some_and(|(old, _)| old.replicas == 0 || is_down)
 }
 
 /// Gives a rollout to each service whose `verify` has failed without one, for the scheduler to end.
@@ -201,7 +196,7 @@ fn followers(
     hooks: &[HookRun],
 ) -> BTreeSet<ServiceName> {
     let spec = deployment.spec();
-    let owners = hooks
+    let owners: BTreeSet<ServiceName> = hooks
         .iter()
         .filter(|run| run.kind == HookKind::PreStart && !run.has_passed())
         .map(|run| run.service.clone())
@@ -209,7 +204,13 @@ fn followers(
     let waiting = &previous.update().followers;
 
     let mut followers = spec.followers(&owners);
-    followers.retain(|name| waiting.contains(name) || spec.changes_service(previous.spec(), name));
+    if !owners
+        .iter()
+        .any(|owner| deployment.has_lost_migration(owner))
+    {
+        followers
+            .retain(|name| waiting.contains(name) || spec.changes_service(previous.spec(), name));
+    }
     followers
 }
 

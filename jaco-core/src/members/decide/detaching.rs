@@ -85,6 +85,7 @@ fn lose_volumes(state: &mut ClusterState) {
 
             let instance = Instance {
                 state: InstanceState::Lost(VolumeLoss::NodeRemoved),
+                first_used: 0,
                 last_used: 0,
             };
             volume.instances = homes.into_iter().map(|home| (home, instance)).collect();

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::queries::stranded::without_stranded;
-use crate::cluster::update::{OpenStage, UpdateRecord};
+use crate::cluster::update::OpenStage;
 use crate::id::{HookKind, ServiceName};
 use crate::manifest::spec::{Condition, Healthcheck, NetworkMode, Placement, ServiceSpec};
 
@@ -133,7 +133,7 @@ fn update_gate(deployment: &Deployment, replica: &Replica) -> Option<DependencyG
 
     let (OpenStage::Awaited(state) | OpenStage::Failed(state)) = record
         .before_start(deployment, &replica.service)
-        .or_else(|| outstanding_step(deployment, replica))?;
+        .or_else(|| lacking_step(deployment, replica))?;
 
     Some(DependencyGate {
         service: replica.service.clone(),
@@ -144,35 +144,45 @@ fn update_gate(deployment: &Deployment, replica: &Replica) -> Option<DependencyG
 }
 
 /// Returns a step that older or new data lacks. An earlier revision still lists it as passed.
-fn outstanding_step(deployment: &Deployment, replica: &Replica) -> Option<OpenStage> {
-    if replica.revision == deployment.current {
+fn lacking_step(deployment: &Deployment, replica: &Replica) -> Option<OpenStage> {
+    let own = deployment.revisions.get(&replica.revision)?;
+    if own.number == deployment.current {
         return None;
     }
 
-    let UpdateRecord {
-        hooks, followers, ..
-    } = deployment.update();
-    let own = deployment.spec_of(replica);
-    let has_other_data = |owner| {
-        own.migrated_volumes(owner).any(|old| {
-            deployment
-                .spec()
-                .migrated_volumes(owner)
-                .all(|new| new != old)
-        })
+    let lacks = |owner: &ServiceName| {
+        // The replica connects to the current database, which may be on other volumes.
+        let current = Vec::from_iter(deployment.spec().migrated_volumes(owner));
+        let is_kept = own
+            .spec
+            .migrated_volumes(owner)
+            .all(|old| current.contains(&old));
+        let spec = if is_kept {
+            &own.spec
+        } else {
+            deployment.spec()
+        };
+
+        !deployment.has_version(spec, owner, own.release.migrations[owner])
+    };
+    let is_awaited = |owner: &ServiceName| {
+        *owner == replica.service
+            || own
+                .spec
+                .followers(&[owner.clone()].into())
+                .contains(&replica.service)
     };
 
-    let hooks = hooks
+    let mut steps = own
+        .update
+        .hooks
         .iter()
-        .filter(|run| run.is_outstanding || has_other_data(&run.service))
-        .cloned()
-        .collect();
-    UpdateRecord {
-        hooks,
-        followers: followers.clone(),
-        ..UpdateRecord::default()
-    }
-    .before_start(deployment, &replica.service)
+        .filter(|run| run.kind == HookKind::PreStart);
+    let step = steps.find(|run| lacks(&run.service) && is_awaited(&run.service))?;
+    Some(OpenStage::Awaited(format!(
+        "the migration of {}",
+        step.service
+    )))
 }
 
 /// Returns the gates from a service's `depends_on`, which are the same on every node.

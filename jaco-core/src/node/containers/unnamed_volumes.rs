@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::DesiredReplica;
 use super::labels::VOLUMES_LABEL;
+use crate::manifest::storage::is_inside;
 
 use crate::cluster::deployment::Replica;
 use crate::cluster::engine::{ContainerRequest, EngineVolume, LocalVolume, RuntimeError};
@@ -79,7 +81,7 @@ impl UnnamedVolume {
 }
 
 /// Returns the paths of a service's anonymous volumes that outlive a container: those in its
-/// manifests, and those of its image where nothing else is mounted.
+/// manifests, those of its image where nothing else is mounted, and those of earlier images.
 pub fn paths(service: &ServiceSpec, of_image: &[String]) -> BTreeSet<String> {
     let mounts = &service.container.mounts;
     let declared = mounts
@@ -88,7 +90,10 @@ pub fn paths(service: &ServiceSpec, of_image: &[String]) -> BTreeSet<String> {
         .map(|mount| mount.target.as_str());
     let is_mounted = |path: &&str| mounts.iter().any(|mount| mount.target == **path);
     let of_image = of_image.iter().map(|path| path.trim_end_matches('/'));
-    let paths = declared.chain(of_image.filter(|path| !is_mounted(path)));
+    let known = service.unnamed_volumes.keys().map(String::as_str);
+    let paths = declared
+        .chain(known)
+        .chain(of_image.filter(|path| !is_mounted(path)));
     let kept = paths.filter(|path| service.keeps(path));
     kept.map(str::to_owned).collect()
 }
@@ -116,6 +121,57 @@ impl UnnamedVolumes {
             own.insert(volume.path.clone());
         }
         paths
+    }
+
+    /// Checks that no volume at `paths`, which a new image declares, hides a service's data.
+    ///
+    /// # Errors
+    ///
+    /// [`RuntimeError::Refused`] with the path.
+    pub fn require_nothing_hidden(
+        &self,
+        wanted: &DesiredReplica,
+        paths: &BTreeSet<String>,
+    ) -> Result<(), RuntimeError> {
+        let name = &wanted.replica.service;
+        let Some(((old, _), new)) = wanted
+            .deployment
+            .previous_version(name)
+            .zip(wanted.service())
+        else {
+            return Ok(());
+        };
+
+        let is_new = |path: &&String| {
+            let key = unnamed_key(name, path);
+            old.container.reference() != new.container.reference()
+                && !new.unnamed_volumes.contains_key(*path)
+                && old
+                    .container
+                    .mounts
+                    .iter()
+                    .all(|mount| mount.target != **path)
+                && self
+                    .with_key(&wanted.replica.deployment, &key)
+                    .next()
+                    .is_none()
+        };
+        let is_in_data = |path: &&String| {
+            let mounts = old.container.mounts.iter().filter(|mount| {
+                !mount.read_only && !matches!(mount.source, MountSource::Tmpfs { .. })
+            });
+            let mut folders = mounts
+                .map(|mount| &mount.target)
+                .chain(old.unnamed_volumes.keys());
+            folders.any(|folder| old.keeps(folder) && is_inside(path, folder))
+        };
+
+        paths.iter().filter(is_new).find(is_in_data).map_or(Ok(()), |path| {
+            Err(RuntimeError::Refused(format!(
+                "the new image declares a volume at {path}, which would hide the data there; move \
+                 those files away, and add {path} to the service's `volumes`"
+            )))
+        })
     }
 
     /// Returns the mount paths of one replica's volumes.

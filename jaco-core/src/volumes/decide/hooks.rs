@@ -32,13 +32,13 @@ pub(crate) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<Hoo
             .map(|hook| (HookKind::Verify, 0, hook));
 
         for (kind, step, hook) in steps.chain(verify) {
-            let is_outstanding = earlier.iter().any(|run| {
-                run.service == *name
-                    && run.kind == kind
-                    && run.step == step
-                    && run.is_outstanding
-                    && !run.has_passed()
-            });
+            let is_outstanding = kind == HookKind::Verify
+                && earlier.iter().any(|run| {
+                    run.service == *name
+                        && run.kind == kind
+                        && run.is_outstanding
+                        && !run.has_passed()
+                });
             let run = HookRun {
                 service: name.clone(),
                 kind,
@@ -47,7 +47,7 @@ pub(crate) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<Hoo
                 number: deployment.last_one_off + 1,
                 outcome: None,
                 millis: None,
-                passed_at: None,
+
                 is_outstanding,
             };
 
@@ -77,11 +77,6 @@ fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Opt
     let passed = HookRun {
         number: 0,
         outcome: Some(Ok(())),
-        passed_at: earlier
-            .iter()
-            .filter(|run| run.service == new.service && run.kind == new.kind)
-            .filter_map(|run| run.passed_at)
-            .max(),
         is_outstanding: false,
         ..new.clone()
     };
@@ -93,22 +88,25 @@ fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Opt
             && run.step == new.step
             && (is_rollback || run.spec_hash == new.spec_hash)
     });
+    let has_passed = same.is_some_and(HookRun::has_passed);
     let is_unnecessary = match new.kind {
-        HookKind::PreStart if new.is_outstanding => false,
-        HookKind::PreStart if !is_rollback && deployment.is_overtaken(&new.service) => true,
-        HookKind::PreStart => deployment
-            .replicas_of(&new.service)
-            .any(|replica| replica.is_serving() && replica.spec_hash == new.spec_hash),
-        HookKind::Verify => is_rollback && !new.is_outstanding,
+        HookKind::PreStart => {
+            let mut replicas = deployment.replicas_of(&new.service);
+            let is_in_use =
+                replicas.any(|replica| replica.is_serving() && replica.spec_hash == new.spec_hash);
+
+            // Otherwise a new secret or variable repeats a step that the data has.
+            deployment.has_step(&new.service, new.step)
+                && (has_passed || is_in_use || is_rollback || deployment.is_overtaken(&new.service))
+        }
+        HookKind::Verify => has_passed || is_rollback && !new.is_outstanding,
     };
-    if is_unnecessary || same.is_some_and(HookRun::has_passed) {
+    if is_unnecessary {
         return Some(passed);
     }
 
     let same = same?;
     let is_kept = match same.open_stage(deployment)? {
-        // It has not had a container since its data was replaced.
-        _ if same.is_outstanding && same.number == 0 => false,
         OpenStage::Awaited(_) => deployment.one_offs[&same.key()].is_placed,
         OpenStage::Failed(_) => !is_rollback && !is_retry(deployment, same),
     };
@@ -158,10 +156,13 @@ pub(crate) fn verify_restored_data(deployment: &mut Deployment, to: u64) {
     }
 
     let mut earlier = deployment.update().hooks.clone();
-    earlier
+    for run in earlier
         .iter_mut()
         .filter(|run| run.kind == HookKind::Verify)
-        .for_each(HookRun::mark_outstanding);
+    {
+        run.outcome = Some(Err("its data was replaced".to_owned()));
+        run.is_outstanding = true;
+    }
 
     let runs = begin(deployment, &earlier);
     deployment.change_update(deployment.current, |record| record.hooks = runs);
@@ -217,8 +218,6 @@ pub(crate) fn record_outcome(
     let times = replica.observed.started_at.zip(replica.observed.since);
     let millis = times.map(|(start, end)| end.0.saturating_sub(start.0));
 
-    let passed_at = outcome.is_ok().then_some(now);
-
     for number in Vec::from_iter(deployment.revisions.keys().copied()) {
         deployment.change_update(number, |record| {
             if let Some(run) = record
@@ -228,62 +227,11 @@ pub(crate) fn record_outcome(
             {
                 run.outcome.get_or_insert_with(|| outcome.clone());
                 run.millis = run.millis.or(millis);
-                run.passed_at = run.passed_at.or(passed_at);
             }
         });
-    }
-
-    if passed_at.is_some() {
-        settle_earlier_steps(deployment, replica);
     }
 
     // The time limits of replicas begin now, even if they have waited for an earlier revision.
     deployment.change_update(deployment.current, |record| record.passed_at = now);
     true
-}
-
-/// Passes the outstanding steps of earlier revisions once those of a later version have passed. A
-/// rollback would otherwise run them on newer data.
-fn settle_earlier_steps(deployment: &mut Deployment, hook: &Replica) {
-    let owner = hook.service.base();
-    let is_step = |run: &HookRun| run.kind == HookKind::PreStart && run.service == owner;
-
-    let has_passed = deployment
-        .revisions
-        .get(&hook.revision)
-        .is_some_and(|revision| {
-            revision
-                .update
-                .hooks
-                .iter()
-                .filter(|run| is_step(run))
-                .all(HookRun::has_passed)
-        });
-    if !has_passed || hook.service.hook_kind() != Some(HookKind::PreStart) {
-        return;
-    }
-
-    let release = deployment.release_of(hook.revision).release;
-    let mut earlier = deployment.releases();
-    earlier.retain(|number, record| record.release <= release && *number != deployment.current);
-    for number in earlier.into_keys() {
-        deployment.change_update(number, |record| {
-            for run in record
-                .hooks
-                .iter_mut()
-                .filter(|run| run.is_outstanding && is_step(run))
-            {
-                run.outcome = Some(Ok(()));
-            }
-        });
-    }
-}
-
-/// Reopens the steps that only a later version has run, since the revision's snapshot lacks them.
-pub(crate) fn reopen_settled_steps(deployment: &mut Deployment, number: u64) {
-    deployment.change_update(number, |record| {
-        let runs = record.hooks.iter_mut();
-        runs.filter(|run| run.is_outstanding && run.passed_at.is_none())
-            .for_each(HookRun::mark_outstanding);
-    });
 }

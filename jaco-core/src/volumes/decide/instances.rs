@@ -155,6 +155,7 @@ fn apply(
             id.node.clone(),
             Instance {
                 state: after,
+                first_used: before.map_or(state.index, |before| before.first_used),
                 last_used,
             },
         );

@@ -1,8 +1,8 @@
 //! Records the instances that are lost with their node or on it, and the choices that end a loss.
 
 use super::instances::{Transition, change_history, replan, transition, transition_on_host};
+use super::migrations;
 use super::records::forget_replica;
-use super::replaced_data;
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
@@ -118,7 +118,7 @@ pub(crate) fn adopt(state: &mut ClusterState, by: &Identity, id: &VolumeId) -> A
     } else {
         take_back(state, id)?;
     }
-    replaced_data::after_hold(state, id, true);
+    migrations::after_unknown_data(state, id);
 
     if loss == Some(VolumeLoss::Outdated) {
         let newest = newest(state, deployment, volume);

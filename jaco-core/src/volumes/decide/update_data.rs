@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::copy_records::change;
+use super::migrations;
 use crate::access::decide::events;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Deployment, Replica};
@@ -59,8 +60,12 @@ pub(crate) fn begin(
         .any(|run| run.kind == HookKind::PreStart && run.number > previous.last_one_off);
     let is_midway = !is_replacement && !previous.update().has_passed();
     let pending = saved_volumes(state, spec);
-    let is_risky = has_new_step
-        || !deployment.is_rollback_on_newer_data() && may_convert_data(state, spec, &base.spec);
+    let is_going_back = deployment.is_rolled_back()
+        && deployment.release().release <= previous.release().release
+        && spec
+            .migration_jobs()
+            .all(|job| deployment.has_migration(job));
+    let is_risky = has_new_step || !is_going_back && may_convert_data(state, spec, &base.spec);
     if pending.is_empty() || is_midway || !is_risky {
         return Ok(None);
     }
@@ -223,15 +228,21 @@ pub(super) fn after_failed_backup(
 
 /// Records that a transfer has written to its volumes, or can no longer be kept from it.
 fn record_overwrite(state: &mut ClusterState, transfer: &Transfer) {
-    let Some(restore) = restore_of(state, transfer) else {
-        return;
-    };
-
     advance(state, &transfer.deployment, |data| {
         data.overwritten.extend(transfer.names().map(str::to_owned));
     });
-    if let Some(deployment) = state.deployments.get_mut(&transfer.deployment) {
-        forget_later_versions(Arc::make_mut(deployment), restore.base);
+    migrations::take_marks(state, transfer);
+
+    // No later version fits this data, so a failed rollout has nothing to return to.
+    if let Some(deployment) = state
+        .deployments
+        .get_mut(&transfer.deployment)
+        .map(Arc::make_mut)
+    {
+        deployment.ran_whole = None;
+        for rollout in deployment.rollouts.values_mut() {
+            rollout.from = 0;
+        }
     }
 }
 
@@ -281,33 +292,6 @@ pub(super) fn after_failed_transfer(
         data.failure = Some(failure);
     });
     others.into_iter().map(|(id, _)| id).collect()
-}
-
-/// Keeps the versions after `base` from starting on its data without their migrations.
-fn forget_later_versions(deployment: &mut Deployment, base: u64) {
-    deployment.ran_whole = None;
-    for rollout in deployment.rollouts.values_mut() {
-        rollout.from = 0;
-    }
-
-    let restored = deployment.release_of(base);
-    let later = deployment.revisions.range(base + 1..);
-    for number in Vec::from_iter(later.map(|(number, _)| *number)) {
-        let is_later = deployment.release_of(number).release > restored.release;
-        deployment.change_release(number, |record| {
-            record.lacks_jobs = is_later;
-            record.overtaken.clone_from(&restored.overtaken);
-        });
-        if !is_later {
-            continue;
-        }
-
-        deployment.change_update(number, |record| {
-            for run in &mut record.hooks {
-                run.outcome = Some(Err("`jaco rollback --data` has undone it".to_owned()));
-            }
-        });
-    }
 }
 
 /// Returns the replicas of the version that a transfer undoes. They must not see the old data.

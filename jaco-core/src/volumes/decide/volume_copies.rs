@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::id::{DeploymentName, Identity, NodeName};
 use crate::placement::volume_group::VolumeGroup;
 use crate::time::Timestamp;
-use crate::volumes::transfers::promotion;
+use crate::volumes::transfers::takeover;
 
 const BACKUP_BACKOFF: Backoff = Backoff::new(Duration::from_secs(20), Duration::from_secs(3_600));
 
@@ -291,7 +291,7 @@ pub(crate) fn before_node_removal(state: &mut ClusterState, node: &Node) {
                 .filter_map(|key| group.spec.policy(key));
             if policies.any(|policy| policy.standby.is_some() && !policy.is_standby_implied)
                 && group.has_recent_standby(&before, lost_at)
-                && let Ok(transfer) = promotion(&before, &group)
+                && let Ok(transfer) = takeover(&before, &group)
             {
                 transfers::start(state, &Identity::system(), transfer);
             }

@@ -1,7 +1,7 @@
 //! Records the access of operators to volumes, and their removal or replacement.
 
 use super::instances::{Transition, change_history, replan, transition};
-use super::{losses, replaced_data, volume_copies};
+use super::{losses, migrations, volume_copies};
 use crate::access::decide::events::record;
 use crate::cluster::command::{Applied, Outcome};
 
@@ -53,7 +53,9 @@ pub(crate) fn hold(state: &mut ClusterState, id: &VolumeId, is_held: bool) -> Ap
             .take_if(|node| *node == id.node || !holders.contains(node));
         history.files_of = None;
     });
-    replaced_data::after_hold(state, recorded, is_held);
+    if is_held || holders.is_empty() {
+        migrations::after_unknown_data(state, recorded);
+    }
     volume_copies::after_replacement(state, recorded);
     Ok(Outcome::Done)
 }

@@ -5,6 +5,7 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::queries::host_data;
 use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
+use crate::volumes::ownership::{not_owned, unrecorded_on_nodes};
 
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName, ServiceName};
@@ -36,6 +37,8 @@ pub(crate) fn check_revision(state: &ClusterState, spec: &DeploymentSpec) -> Res
             .into_iter()
             .flat_map(|current| changed_drivers(state, current, spec)),
     );
+
+    mistakes.extend(foreign_volumes(state, spec));
 
     if mistakes.is_empty() {
         Ok(())
@@ -192,6 +195,26 @@ fn scattered_data(
                 .option("--to", there)
         ))
     })
+}
+
+/// Describes the new volumes whose `name` is that of another deployment's. On another node, Docker
+/// would create an empty one.
+fn foreign_volumes(state: &ClusterState, spec: &DeploymentSpec) -> Vec<String> {
+    let describe = |name: &str| {
+        let (owner, node) = state
+            .volumes
+            .keys()
+            .find_map(|owner| Some((owner, state.volume(owner, name)?.home()?)))?;
+        Some(not_owned(
+            name,
+            node,
+            &format!("belongs to deployment {owner}"),
+        ))
+    };
+
+    unrecorded_on_nodes(state, spec)
+        .filter_map(|(_, volume)| describe(&volume.engine_name))
+        .collect()
 }
 
 /// Describes the existing volumes whose driver or options change, which Docker would ignore.

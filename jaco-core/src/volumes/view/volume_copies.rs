@@ -194,40 +194,9 @@ fn notices(state: &ClusterState, deployment: &Deployment) -> Vec<Notice> {
     });
     let unprotected = unprotected(state, deployment.spec());
 
-    let rows = rows(state, deployment);
-    let newer = rows.iter().filter_map(|row| {
-        let (problem, advice) = newer_backup(row)?;
-        Some(Notice::Problem { problem, advice })
-    });
-
-    lost.chain(newer)
-        .chain(inexact_transfers(state, &deployment.name))
+    lost.chain(inexact_transfers(state, &deployment.name))
         .chain(unprotected.iter().map(UnprotectedData::notice))
         .collect()
-}
-
-/// Returns the problem and the advice if a promotion has passed over a backup with newer data.
-fn newer_backup(row: &CopyRow) -> Option<(String, String)> {
-    let is_restoring = row
-        .transfer
-        .as_ref()
-        .is_some_and(|transfer| transfer.kind == TransferKind::Restore);
-    let arrival = row.arrival.as_ref().filter(|_| !is_restoring)?;
-    let (backup, data_at) = (row.backup.as_ref()?, arrival.data_at?);
-    if arrival.kind != TransferKind::Promotion || backup.at <= data_at || backup.at > arrival.at {
-        return None;
-    }
-
-    let name = row.name();
-    let problem = format!(
-        "volume {name} continued from a copy of {data_at}, but there is a newer backup of {}",
-        backup.at
-    );
-    let restore = Suggestion::new("jaco backup restore")
-        .arg(&name)
-        .option("--snapshot", format!("{:.8}", backup.id));
-    let advice = format!("to use it instead of what was written since, run {restore}");
-    Some((problem, advice))
 }
 
 /// Returns the warnings of a deployment's recent transfers.
@@ -419,11 +388,6 @@ pub(crate) fn problems(
 
     for row in rows(state, deployment) {
         let name = row.name();
-        if let Some((problem, advice)) = newer_backup(&row) {
-            let topic = Topic::of(ProblemKind::BackupNewer, &name);
-            problems.push((topic, problem, advice));
-        }
-
         let mut report = |kind, problem: String, advice: &str| {
             problems.push((Topic::of(kind, &name), problem, advice.to_owned()));
         };

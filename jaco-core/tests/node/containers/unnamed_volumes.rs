@@ -6,6 +6,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::{KEPT_REVISIONS, Replica};
 use jaco_core::id::{DeploymentName, ReplicaId};
 use jaco_core::manifest::spec::{Mount, MountSource, ServiceKind, ServiceSpec};
+use jaco_core::node::containers::DesiredReplica;
 use jaco_core::node::containers::unnamed_volumes::{UnnamedVolumes, paths};
 use jaco_core::ports::container_runtime::EngineVolume;
 use jaco_testkit::builders::{Cluster, data_mount, deployment, service};
@@ -140,4 +141,35 @@ fn disposable_and_mounted_paths_are_not_kept() {
     assert_eq!(paths(&service, &image), BTreeSet::from([PATH.to_owned()]));
     service.kind = ServiceKind::Job;
     assert_eq!(paths(&service, &image), BTreeSet::new());
+}
+
+#[test]
+fn volume_stays_mounted_when_the_image_drops_it() {
+    let mut service = service(1, "a");
+    service
+        .unnamed_volumes
+        .insert(PATH.to_owned(), format!("db:{PATH}"));
+
+    assert!(paths(&service, &["/var/lib".to_owned()]).contains(PATH));
+}
+
+#[test]
+fn new_image_must_not_declare_a_volume_inside_the_data() {
+    let mut cluster = Cluster::of(1);
+    deploy(&mut cluster, &[("db", "a")]);
+    let mut new = database("b");
+    new.container.image = "db:2".to_owned();
+    cluster.deploy(deployment("d", [("db", new)])).unwrap();
+
+    let mut starting = replica(&cluster, "db");
+    starting.revision = 2;
+    let wanted = DesiredReplica {
+        replica: starting.into(),
+        deployment: cluster.state.deployments["d"].clone(),
+    };
+    let check = |path: &str| {
+        UnnamedVolumes::default().require_nothing_hidden(&wanted, &[path.to_owned()].into())
+    };
+    assert!(check("/var/lib/db/data").is_err());
+    assert!(check(PATH).is_ok() && check("/var/lib").is_ok());
 }

@@ -3,7 +3,7 @@
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, VolumeSnapshot};
 use jaco_core::id::DeploymentName;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;
-use jaco_core::ports::volume_copies::{VolumeCheck, WorkerMounts, WorkerStep};
+use jaco_core::ports::volume_copies::{VolumeCheck, WorkerMounts};
 use jaco_core::ports::volume_worker::WorkerJob;
 use jaco_core::volumes::backups::{self, ExpectedRepository};
 use jaco_core::volumes::snapshots::{Retention, SavedDeployment, revision_of_data};
@@ -187,7 +187,7 @@ impl Copier {
         let files = StoreFiles(&store);
 
         let settings = files.settings().await?.unwrap_or_default();
-        let all = session.run(volume, WorkerStep::List).await?;
+        let all = session.perform(volume, WorkerJob::List).await?.snapshots;
         let deployment = self.member.state().deployments.get(&id.0).cloned();
         let expired = undo::expired(deployment.as_deref(), retention, &settings, &all, new);
 
@@ -197,7 +197,7 @@ impl Copier {
         }
 
         session
-            .run(volume, WorkerStep::Forget(expired.clone()))
+            .perform(volume, WorkerJob::Forget(expired.clone()))
             .await?;
         for snapshot in &expired {
             files.set_verdict(&id, snapshot, None).await?;
@@ -225,10 +225,7 @@ impl Copier {
             let files = StoreFiles(&store);
 
             let slot = self.slots.backups.acquire(&task.deployment).await;
-            let restore = WorkerJob::Step(WorkerStep::Restore {
-                id: snapshot.id.clone(),
-                trusts_times: false,
-            });
+            let restore = WorkerJob::Restore(snapshot.id.clone());
             match self.run_test(task, &mounts, &id, snapshot, restore).await {
                 // Without room for the files, all of the snapshot can still be read and checked.
                 Err(CopyError::NoRoom(_)) if check.is_none() => {

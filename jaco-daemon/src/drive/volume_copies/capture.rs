@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jaco_core::cluster::volume_copies::VolumeSnapshot;
-use jaco_core::ports::volume_copies::{VolumeWorker, WorkerStep};
+use jaco_core::ports::volume_copies::VolumeWorker;
+use jaco_core::ports::volume_worker::SnapshotLabel;
 use jaco_core::ports::volume_worker::{JobOutcome, WorkerJob};
-use jaco_core::time::Timestamp;
 use jaco_core::volumes::snapshots::{Retention, origin};
 use jaco_core::volumes::tasks::{CopyTask, CopyWork};
 
@@ -44,16 +44,6 @@ pub(super) struct CopySession<'a> {
 }
 
 impl CopySession<'_> {
-    /// Runs a step for one volume, and returns the snapshots in its reply.
-    pub(super) async fn run(
-        &mut self,
-        volume: &str,
-        step: WorkerStep,
-    ) -> Result<Vec<VolumeSnapshot>, CopyError> {
-        let outcome = self.perform(volume, WorkerJob::Step(step)).await?;
-        Ok(outcome.reply.snapshots)
-    }
-
     /// Runs a job for one volume, and logs and collects its warnings.
     pub(super) async fn perform(
         &mut self,
@@ -81,12 +71,13 @@ impl CopySession<'_> {
             }
         }
 
-        let now = self.copier.member.clock.now();
-        let is_transfer = matches!(self.task.work, CopyWork::Stage { .. });
+        // A migration that passes during the capture may be missing from it.
+        let member = &self.copier.member;
+        let state = member.state();
+        let mut at = member.clock.now();
 
-        let last_job = match writers {
+        let is_drafted = match writers {
             Writers::Running { pause: Some(limit) } => {
-                let member = &self.copier.member;
                 let capture = PausedCapture {
                     member,
                     pauses: &self.copier.volumes.pauses,
@@ -94,28 +85,49 @@ impl CopySession<'_> {
                     repositories: self.repositories.clone(),
                     volumes: self.task.names().collect(),
                 };
-                let at = capture
+                at = capture
                     .run(limit, |state| self.task.writers(state, &member.name))
                     .await?;
-                self.seal(at)
+                true
             }
             // A snapshot of the stopped containers follows, so this one need not be consistent.
-            Writers::Running { pause: None } if is_transfer => {
-                let draft = WorkerJob::Draft {
-                    origin: origin(&self.copier.member.state()),
-                    precedes_pause: false,
-                };
-                self.pass(draft).await?;
-                self.seal(now)
+            Writers::Running { pause: None }
+                if matches!(self.task.work, CopyWork::Stage { .. }) =>
+            {
+                for volume in self.task.names() {
+                    let draft = WorkerJob::Draft {
+                        origin: origin(&state),
+                        precedes_pause: false,
+                    };
+                    self.perform(volume, draft).await?;
+                }
+                true
             }
-            Writers::Running { pause: None } => self.single_pass(now, false),
-            Writers::Stopped => self.single_pass(now, true),
+            Writers::Running { pause: None } | Writers::Stopped => false,
         };
-        self.pass(last_job).await?;
+
+        for volume in self.task.names() {
+            let label = SnapshotLabel {
+                at,
+                is_replaced: self.is_replaced,
+                migrations: state.migration_marks(&self.task.deployment, volume),
+                deployment: self.deployment.clone(),
+            };
+            let job = if is_drafted {
+                WorkerJob::Seal(label)
+            } else {
+                WorkerJob::Capture {
+                    origin: origin(&state),
+                    is_still: matches!(writers, Writers::Stopped),
+                    label,
+                }
+            };
+            self.perform(volume, job).await?;
+        }
 
         let mut snapshots = TakenSnapshots::new();
         for volume in self.task.names() {
-            for snapshot in self.run(volume, WorkerStep::Commit).await? {
+            for snapshot in self.perform(volume, WorkerJob::Commit).await?.snapshots {
                 snapshots.insert(volume.to_owned(), snapshot);
             }
         }
@@ -148,38 +160,12 @@ impl CopySession<'_> {
         retention: &Retention,
     ) -> Result<(), CopyError> {
         let removed = async {
-            let all = self.run(volume, WorkerStep::List).await?;
+            let all = self.perform(volume, WorkerJob::List).await?.snapshots;
             let expired = retention.expired(&all, new);
-            self.run(volume, WorkerStep::Forget(expired)).await
+            self.perform(volume, WorkerJob::Forget(expired)).await
         };
 
         let failed = |error| CopyError::Failed(format!("cannot remove old snapshots: {error}"));
         removed.await.map(drop).map_err(failed)
-    }
-
-    /// Runs a job for each volume.
-    async fn pass(&mut self, job: WorkerJob) -> Result<(), CopyError> {
-        for volume in self.task.names() {
-            self.perform(volume, job.clone()).await?;
-        }
-        Ok(())
-    }
-
-    fn seal(&self, at: Timestamp) -> WorkerJob {
-        WorkerJob::Seal {
-            at,
-            is_replaced: self.is_replaced,
-            deployment: self.deployment.clone(),
-        }
-    }
-
-    fn single_pass(&self, at: Timestamp, is_still: bool) -> WorkerJob {
-        WorkerJob::Step(WorkerStep::Capture {
-            is_still,
-            at,
-            origin: origin(&self.copier.member.state()),
-            is_replaced: self.is_replaced,
-            deployment: self.deployment.clone(),
-        })
     }
 }

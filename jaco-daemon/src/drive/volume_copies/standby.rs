@@ -6,7 +6,8 @@ use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::volume_copies::{CopyEvent, StandbyCopy};
 use jaco_core::id::NodeName;
 use jaco_core::node::health::intervals::standby_rest;
-use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles, WorkerMounts, WorkerStep};
+use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles, WorkerMounts};
+use jaco_core::ports::volume_worker::WorkerJob;
 use jaco_core::volumes::snapshots::Retention;
 use jaco_core::volumes::tasks::CopyTask;
 use tokio::time::Instant;
@@ -83,8 +84,13 @@ impl Copier {
             let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
             for volume in session.task.names() {
                 // Repacking fails on a full disk, but the unused packs are gone by then.
-                let prune = WorkerStep::Forget(Vec::new());
-                drop(session.repositories.run(&mut *worker, volume, prune).await);
+                let prune = WorkerJob::Forget(Vec::new());
+                drop(
+                    session
+                        .repositories
+                        .perform(&mut *worker, volume, prune)
+                        .await,
+                );
             }
             CopyResult::Ok(())
         };

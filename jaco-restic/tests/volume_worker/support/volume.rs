@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use jaco_core::ports::volume_copies::WorkerStep;
+use jaco_core::ports::volume_worker::SnapshotLabel;
 use jaco_core::ports::volume_worker::wire::MARKS;
 use jaco_core::ports::volume_worker::{
     JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
@@ -106,11 +106,6 @@ impl Volume {
         outcome
     }
 
-    #[track_caller]
-    pub(crate) fn step(&mut self, step: WorkerStep) -> JobOutcome {
-        self.job(WorkerJob::Step(step))
-    }
-
     /// Runs a job that must fail.
     #[track_caller]
     pub(crate) fn failure(&mut self, job: WorkerJob) -> JobFailureKind {
@@ -137,17 +132,18 @@ impl Volume {
     /// Seals and commits a draft, and returns the snapshot's ID.
     #[track_caller]
     pub(crate) fn seal(&mut self) -> String {
-        self.job(WorkerJob::Seal {
+        self.job(WorkerJob::Seal(SnapshotLabel {
             at: next_time(),
             is_replaced: false,
             deployment: None,
-        });
+            ..SnapshotLabel::default()
+        }));
         self.commit()
     }
 
     #[track_caller]
     pub(crate) fn commit(&mut self) -> String {
-        self.step(WorkerStep::Commit).reply.snapshots.remove(0).id
+        self.job(WorkerJob::Commit).snapshots.remove(0).id
     }
 
     #[track_caller]
@@ -158,7 +154,7 @@ impl Volume {
 
     #[track_caller]
     pub(crate) fn forget(&mut self, ids: &[&str]) {
-        self.step(WorkerStep::Forget(
+        self.job(WorkerJob::Forget(
             ids.iter().map(ToString::to_string).collect(),
         ));
     }
@@ -173,13 +169,16 @@ pub(crate) fn restored(disk: &Disk, store: &Arc<MemoryStore>, id: &str) -> Listi
 }
 
 pub(crate) fn capture(is_still: bool) -> WorkerJob {
-    WorkerJob::Step(WorkerStep::Capture {
+    WorkerJob::Capture {
         is_still,
-        at: next_time(),
         origin: ORIGIN.to_owned(),
-        is_replaced: false,
-        deployment: Some(DEPLOYMENT.to_owned()),
-    })
+        label: SnapshotLabel {
+            at: next_time(),
+            is_replaced: false,
+            deployment: Some(DEPLOYMENT.to_owned()),
+            ..SnapshotLabel::default()
+        },
+    }
 }
 
 pub(crate) fn next_time() -> Timestamp {

@@ -145,6 +145,10 @@ impl ContainerRuntime for HostAccess {
     async fn watch(&self, cluster: &ClusterId) -> Result<Box<dyn RuntimeEvents>, RuntimeError> {
         self.query(self.runtime().watch(cluster)).await
     }
+
+    async fn network_owner(&self, _container_id: &str) -> Result<Option<String>, RuntimeError> {
+        Ok(None)
+    }
 }
 
 #[async_trait]

@@ -1,6 +1,7 @@
 //! The ingress, DNS and firewall of a simulated host.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,6 +85,10 @@ impl DnsResponder for HostAccess {
 
     fn failed_listeners(&self) -> Vec<(String, String)> {
         Vec::new()
+    }
+
+    fn was_named(&self, _address: Ipv4Addr) -> bool {
+        false
     }
 }
 

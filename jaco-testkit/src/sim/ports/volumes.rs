@@ -14,8 +14,7 @@ use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::{
-    FileCall, RepositoryFiles, VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts, WorkerReply,
-    WorkerRequest,
+    FileCall, RepositoryFiles, VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts,
 };
 use jaco_core::ports::volume_store::{LocalVolume, VolumeEntries, VolumeStore};
 use jaco_core::ports::volume_worker::{JobFailure, JobOutcome, JobRequest};
@@ -166,14 +165,6 @@ struct SlowWorker {
 
 #[async_trait]
 impl VolumeWorker for SlowWorker {
-    async fn run(
-        &mut self,
-        request: &WorkerRequest,
-        files: &dyn RepositoryFiles,
-    ) -> Result<WorkerReply, String> {
-        self.inner.run(request, files).await
-    }
-
     async fn perform(
         &mut self,
         request: &JobRequest,

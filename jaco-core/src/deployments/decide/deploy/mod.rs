@@ -15,6 +15,7 @@ use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Deployment, Replica, Revision, RevisionCause, service_not_found};
 use crate::cluster::files::bind;
 use crate::cluster::image_updates::TagRecords;
+use crate::cluster::migrations::MigratedData;
 use crate::cluster::one_off::{OneOffRequest, RunKind};
 use crate::cluster::queries::bind_kinds::check_bind_kinds;
 use crate::cluster::queries::expected_revision;
@@ -32,7 +33,7 @@ use crate::manifest::host_access::Granted;
 use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 use crate::network::decide::addresses;
 use crate::volumes::decide::records::{prune_revisions, release_unused_subnets};
-use crate::volumes::decide::{hooks, replaced_data, retries, update_data};
+use crate::volumes::decide::{hooks, migrations, retries, update_data};
 
 mod rules;
 
@@ -355,6 +356,7 @@ pub(crate) fn create_revision(
                 deleting: false,
                 counters: BTreeMap::new(),
                 ran_whole: None,
+                migrated: MigratedData::default(),
                 rollouts: BTreeMap::new(),
                 held: BTreeMap::new(),
                 one_offs: OrdMap::new(),
@@ -418,7 +420,10 @@ pub(crate) fn create_revision(
     updates::begin(state, name, previous.as_deref())?;
     prune_revisions(state, name);
     rollouts::settle_jobs(Arc::make_mut(&mut state.deployments[name]));
-    replaced_data::after_revision(state, name, previous.as_deref());
+    if let Some(previous) = &previous {
+        migrations::retire_misplaced_jobs(state, previous);
+    }
+    migrations::catch_up(state, name);
     kept_containers::update(state, name);
 
     for network in spec.networks.keys() {

@@ -13,6 +13,7 @@ pub(crate) const DOMAIN: &str = "shop.test";
 pub(crate) const PREVIEW_DOMAIN: &str = "pr-1.preview.test";
 pub(crate) const HTTP_PORT: u16 = 80;
 pub(crate) const DATA_PATH: &str = "/srv/db";
+pub(crate) const EXTERNAL_VOLUME: &str = "company-db";
 pub(crate) const PROJECT_PATH: &str = "./db";
 pub(crate) const RENAMED_VOLUME: &str = "db-data";
 
@@ -63,6 +64,10 @@ impl AppFiles<'_> {
             jaco["backup"] =
                 json!({"schedule": RARELY, "keep": 1, "on_update": self.has(OnUpdate)});
         }
+        if self.has(HostPath) {
+            // Otherwise `doctor` reports the only copy, which would hide a missing finding.
+            jaco["backup"] = json!("off");
+        }
         if self.has(Standby) {
             jaco["volumes"][self.volume()]["standby"] = json!("10s");
         }
@@ -88,12 +93,20 @@ impl AppFiles<'_> {
             compose["volumes"][self.volume()] = json!({});
         }
 
+        if self.has(ExternalVolume) {
+            compose["volumes"]["data"] = json!({"external": true, "name": EXTERNAL_VOLUME});
+        }
+
         let services = &mut compose["services"];
         services[self.web_name()] = self.web();
         for (feature, role) in [(Worker, AppRole::Worker), (Api, AppRole::Api)] {
             if self.has(feature) {
                 services[role.to_string()] = self.server(role);
             }
+        }
+        if self.has(SharedVolume) {
+            services["worker"]["volumes"] = json!([format!("{}:/data", self.volume())]);
+            services["worker"]["deploy"]["replicas"] = json!(2);
         }
         if self.has(Database) {
             services["db"] = self.database();
@@ -210,7 +223,7 @@ impl AppFiles<'_> {
     }
 
     fn database(&self) -> Value {
-        let mount = if self.has(HostPath) {
+        let mount = if self.has(HostPath) && !self.has(ExternalVolume) {
             format!("{DATA_PATH}:/data")
         } else if self.has(Unnamed) {
             "/data".to_owned()

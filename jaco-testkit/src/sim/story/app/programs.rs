@@ -47,7 +47,7 @@ impl Guest for StoryApp {
         state.changed_at = process.began;
         state.transcript.processes.push(process.clone());
         state.containers.push(Arc::clone(&container));
-        if process.role == AppRole::Db {
+        if process.role == AppRole::Db || process.role == AppRole::Worker && volume.is_some() {
             state.write(&container, |_| {});
         }
 

@@ -1,11 +1,14 @@
 //! The team's git server, and its receiver of notifications.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use jaco_core::cluster::sources::{GitSource, SourceFailure};
+use jaco_core::deployments::sources::CommitContext;
 use jaco_core::deployments::sources::{CommitFiles, TreeEntry};
 use jaco_core::hash::sha256_hex;
+use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::git::GitClient;
 use jaco_core::ports::webhook::WebhookReply;
 use jaco_core::ports::{FileError, Webhook};
@@ -56,6 +59,23 @@ impl GitClient for StoryApp {
             entries,
             texts,
         }))
+    }
+
+    async fn fetch_between(
+        &self,
+        _source: &GitSource,
+        _credential: Option<&[u8]>,
+        _known: &str,
+    ) -> Result<Vec<Box<dyn CommitFiles>>, SourceFailure> {
+        Ok(Vec::new())
+    }
+
+    fn pack(
+        &self,
+        _commit: Arc<dyn CommitFiles>,
+        _context: CommitContext,
+    ) -> Option<Box<dyn Archive>> {
+        None
     }
 }
 

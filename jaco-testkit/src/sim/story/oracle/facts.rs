@@ -175,6 +175,7 @@ impl Transcript {
     pub(super) fn declared(&self, role: AppRole, files: &Checkout) -> u32 {
         match role {
             AppRole::Web => files.replicas,
+            AppRole::Worker if self.has(ProjectFeature::SharedVolume) => 2,
             AppRole::Worker => self.has(ProjectFeature::Worker).into(),
             AppRole::Api => self.has(ProjectFeature::Api).into(),
             AppRole::Db => self.has(ProjectFeature::Database).into(),

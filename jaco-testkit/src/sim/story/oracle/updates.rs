@@ -150,7 +150,11 @@ fn good_update_has_no_outage(
         );
     given(is_update && story.began_soundly(change))?;
 
-    let may_have_gap = story.has(ProjectFeature::StopFirst)
+    // A restart keeps the container with its files, so requests for the only one have to wait.
+    let restarts_only_replica = matches!(change.action(), UserAction::Restart(_))
+        && story.count(AppRole::Web, change.began) == 1;
+    let may_have_gap = restarts_only_replica
+        || story.has(ProjectFeature::StopFirst)
         || story.has(ProjectFeature::HostFile)
         || story.all(AppRole::Web).any(|web| {
             web.ended > change.began && web.exit.is_some() && story.has(ProjectFeature::Healthcheck)

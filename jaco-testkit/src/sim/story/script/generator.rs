@@ -47,12 +47,12 @@ fn percentage(feature: ProjectFeature) -> usize {
 
     match feature {
         Database | PreStart | MigrationJob | Backup | OnUpdate | AutoUpdate => 65,
-        Healthcheck | PromoteAfter => 50,
+        Healthcheck | PromoteAfter | ExternalVolume => 50,
         Worker | Verify | Canary | TimedCanary | Secret | Variables | StrictSchema => 30,
-        Login | Source | MovingTag => 20,
+        Login | Source | MovingTag | SharedVolume => 20,
         Standby | Schedule | Previews | Api => 14,
-        StopFirst | PauseOnFailure | Build | ProjectPath | Unnamed => 10,
-        HostPath | HostFile | Quorum | NoStore => 5,
+        StopFirst | PauseOnFailure | Build | ProjectPath | Unnamed | HostPath => 10,
+        HostFile | Quorum | NoStore => 5,
     }
 }
 

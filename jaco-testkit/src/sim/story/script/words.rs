@@ -61,6 +61,10 @@ pub(crate) enum ProjectFeature {
     /// Images are pushed to the nodes, and are in no registry.
     Build,
     Previews,
+    /// The database's place on its host is an external volume, which exists on every host.
+    ExternalVolume,
+    /// Two replicas of `worker` write to the database's volume.
+    SharedVolume,
 }
 
 impl ProjectFeature {
@@ -87,6 +91,10 @@ impl ProjectFeature {
             Self::AutoUpdate => has(Self::MovingTag),
             Self::Build => !has(Self::Source) && !has(Self::MovingTag),
             Self::Previews => !has_path && !has(Self::HostFile) && !has(Self::Build),
+            Self::ExternalVolume => has(Self::HostPath),
+            Self::SharedVolume => {
+                has(Self::Database) && has(Self::Worker) && !has_path && !has(Self::Previews)
+            }
             _ => true,
         }
     }

@@ -15,6 +15,7 @@ use crate::sim::operator::client::Operator;
 use crate::sim::runner;
 use crate::sim::story::app::clients;
 use crate::sim::story::app::files::AppFiles;
+use crate::sim::story::app::files::EXTERNAL_VOLUME;
 use crate::sim::story::app::state::StoryApp;
 use crate::sim::story::script::action::UserAction;
 use crate::sim::story::script::checkout::{Checkout, FileEdit};
@@ -76,6 +77,18 @@ impl StoryPlayer {
             .await
             .map_err(|error| error.message)?;
         hosts::publish(cluster, &self.files().database_image());
+        if self
+            .story
+            .features
+            .contains(&ProjectFeature::ExternalVolume)
+        {
+            for host in &cluster.hosts {
+                host.machine
+                    .runtime
+                    .volumes
+                    .set_data(EXTERNAL_VOLUME, Vec::new());
+            }
+        }
         cluster
             .outside
             .start(clients::run(Arc::clone(cluster), Arc::clone(&self.app)));

@@ -1,9 +1,6 @@
-//! The steps of the worker that copies volumes, and its calls to the files of a repository.
+//! The calls of the worker that copies volumes to the files of a repository.
 
 use serde::{Deserialize, Serialize};
-
-use crate::cluster::volume_copies::VolumeSnapshot;
-use crate::time::Timestamp;
 
 /// An operation on the files of a store. Paths start with `<deployment>/<volume>`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,57 +44,6 @@ impl FileCall {
     pub fn is_change(&self) -> bool {
         matches!(self, Self::Write(_) | Self::Remove(_))
     }
-}
-
-/// One step of a worker, on the repository and the mount of one volume.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct WorkerRequest {
-    pub deployment: String,
-    pub volume: String,
-    /// The password from which the repository's key is derived.
-    pub password: String,
-    /// True for the store. Other programs can open its repositories, and several nodes may write.
-    pub is_shared: bool,
-    pub step: WorkerStep,
-}
-
-/// The steps of a worker.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum WorkerStep {
-    /// Uploads what has changed, and prepares a snapshot that is not visible yet.
-    Capture {
-        /// If true, fails unless the files stay unchanged throughout.
-        is_still: bool,
-        at: Timestamp,
-        origin: String,
-        is_replaced: bool,
-        /// The contents of `deployment.json`.
-        deployment: Option<String>,
-    },
-    /// Makes the last prepared snapshot visible, and returns it.
-    Commit,
-    /// Returns all snapshots.
-    List,
-    /// Removes snapshots, and the data that only they used.
-    Forget(Vec<String>),
-    /// Makes the volume equal to a snapshot.
-    Restore {
-        id: String,
-        /// Ignored, since equal sizes and times do not prove equal contents.
-        trusts_times: bool,
-    },
-    /// Reads the volume back, and fails unless it is equal to a snapshot.
-    Compare(String),
-    /// Returns `deployment.json` of a snapshot.
-    Deployment(String),
-}
-
-/// The result of a worker's step.
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub struct WorkerReply {
-    pub snapshots: Vec<VolumeSnapshot>,
-    pub deployment: String,
 }
 
 #[cfg(test)]
