@@ -1,12 +1,13 @@
 //! The marks that migrations leave on data, and what runs after that data is replaced.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed, Running};
 use jaco_core::cluster::migrations::MigrationMarks;
 use jaco_core::cluster::volume_copies::{CopyStep, Transfer, TransferKind, TransferStage};
-use jaco_core::time::Timestamp;
+
 use jaco_core::volumes::restores::RestoreOptions;
 use jaco_testkit::builders::Cluster;
 
@@ -117,7 +118,7 @@ fn marks_from_a_clock_that_is_ahead_do_not_count() {
     let mut cluster = deployed("", COMPOSE);
     let mut ahead = marks(&cluster);
     for mark in ahead.values_mut() {
-        mark.passed.created_at = Timestamp(u64::MAX);
+        mark.passed.created_at = cluster.now + Duration::from_secs(86_400);
         mark.started = mark.passed;
     }
 

@@ -13,8 +13,8 @@ use crate::support::copies::{VOLUME, adopt, find, volume, wait};
 use crate::support::shop::{self, converge, nodes, replicas, running};
 
 const COMPOSE: &str = "services: {db: {image: db, volumes: ['db:/data']}}\nvolumes: {db: {}}";
-const SPREAD: &str = "services: [{name: db, replicas: 3, volumes: per-node}]";
-const GLOBAL: &str = "services: [{name: db, placement: global}]";
+const SPREAD: &str = "backup: off\nservices: [{name: db, replicas: 3, volumes: per-node}]";
+const GLOBAL: &str = "backup: off\nservices: [{name: db, placement: global}]";
 
 /// Observes a node's volume, and commits the finding.
 fn observe(
@@ -149,5 +149,18 @@ fn volume_without_labels_counts_only_once_it_is_adopted() {
             assert_eq!(replicas(&cluster, "db").len(), count);
             wait(&mut cluster, 120);
         }
+    }
+}
+
+#[test]
+fn volumes_of_several_nodes_are_reported_as_only_copies() {
+    for settings in [SPREAD, GLOBAL] {
+        let cluster = running(&settings.replace("backup: off", ""), COMPOSE);
+
+        assert!(
+            messages(&cluster)
+                .concat()
+                .contains("shop/db:/data has only one copy")
+        );
     }
 }

@@ -34,7 +34,10 @@ pub(crate) fn add_versions(deployment: &Deployment, record: &mut ReleaseRecord) 
         // A deploy of the old files ends a failed update, and must not repeat their migration.
         let in_place = deployment
             .replicas_of(name)
-            .filter(|replica| replica.is_serving() || replica.has_completed())
+            .filter(|replica| match service.kind {
+                ServiceKind::Service => replica.is_serving(),
+                ServiceKind::Job => replica.has_completed() && revision.spec.is_migration_job(name),
+            })
             .filter(|replica| deployment.is_up_to_date(replica))
             .find_map(|replica| version_of(deployment, replica.revision, name));
         record
