@@ -151,3 +151,14 @@ fn files_without_the_key_keep_the_scope_of_a_volume() {
     converge(&mut cluster, |_| {});
     assert_eq!(nodes(&cluster, &["web"]).len(), 3);
 }
+
+#[test]
+fn second_node_is_enough_for_a_standby_copy() {
+    for (nodes, has_copy) in [(1, false), (2, true)] {
+        let mut cluster = Cluster::of(nodes);
+        apply(&mut cluster, "", COMPOSE).unwrap();
+        converge(&mut cluster, |_| {});
+
+        assert_eq!(due_copies(&mut cluster).0, has_copy);
+    }
+}

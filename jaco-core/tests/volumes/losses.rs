@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::Step;
+use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, CopyKind};
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, VolumeLoss};
 use jaco_core::id::NodeName;
@@ -598,4 +599,25 @@ fn standby_copy_ends_only_while_its_volume_exists() {
         report(&mut cluster, &node, event).unwrap();
         assert_eq!(had_data_at(&cluster.state, &node, &volume()), None);
     }
+}
+
+#[test]
+fn removal_of_an_old_copy_does_not_accept_a_loss() {
+    let (mut cluster, old, new) = with_standby();
+    lose(&mut cluster, &old);
+    promote(&mut cluster);
+    complete(&mut cluster);
+    remove_node(&mut cluster, &new);
+
+    cluster.must(Command::NodeCondition {
+        node: old.clone(),
+        condition: NodeCondition::Reachable,
+    });
+    cluster.must(Command::VolumeHeld {
+        id: VolumeId::new(&"shop".into(), VOLUME, &old),
+        is_held: false,
+    });
+    converge(&mut cluster, |_| {});
+    assert!(replicas(&cluster, "db").is_empty());
+    assert!(cluster.state.loss(&"shop".into(), VOLUME).is_some());
 }

@@ -9,6 +9,7 @@ mod homes;
 mod identities;
 mod losses;
 mod migrations;
+mod migrations_props;
 mod moved_work;
 mod moving;
 mod owners;

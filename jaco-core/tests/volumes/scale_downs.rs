@@ -250,3 +250,28 @@ fn replicas_share_a_volume_that_is_a_folder_of_the_host() {
     assert_eq!(replicas(&cluster, "db").len(), 3);
     assert_eq!(nodes(&cluster, &["db"]).len(), 1);
 }
+
+#[test]
+fn single_replica_waits_for_a_node_that_has_lost_its_label() {
+    let label = |node: &str, value: &str| Command::NodeLabel {
+        node: node.into(),
+        set: [("disk".to_owned(), value.to_owned())].into(),
+        remove: [].into(),
+    };
+    let keys = "image: db, deploy: {placement: {constraints: [node.labels.disk == ssd]}}";
+
+    for settings in ["", PER_NODE] {
+        let mut cluster = Cluster::of(2);
+        cluster.must(label("n1", "ssd"));
+        run(
+            &mut cluster,
+            shop::command(settings, &COMPOSE.replace("image: db", keys)),
+        );
+        run(&mut cluster, shop::scale("db", 0));
+        cluster.must(shop::scale("db", 1));
+
+        cluster.must(label("n1", "slow"));
+        run(&mut cluster, label("n2", "ssd"));
+        assert!(replicas(&cluster, "db").is_empty());
+    }
+}
