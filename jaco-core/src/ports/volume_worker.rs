@@ -25,11 +25,11 @@ pub enum WorkerJob {
     },
     /// Publishes the last snapshot that was captured or sealed, and returns it.
     Commit,
-    /// Returns all snapshots.
+    /// Returns the snapshots of the repository.
     List,
     /// Removes snapshots, and the data that only they used.
     Forget(Vec<String>),
-    /// Makes the volume equal to a snapshot, like `Prepare` and `Switch`.
+    /// Replaces the data of the volume with a snapshot, like `Prepare` and `Switch`.
     Restore(String),
     /// Reads the volume back, and fails unless it is equal to a snapshot.
     Compare(String),

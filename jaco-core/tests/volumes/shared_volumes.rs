@@ -324,3 +324,17 @@ services:
         "{error}"
     );
 }
+
+#[test]
+fn volumes_that_a_service_connects_move_together() {
+    let compose = "
+services:
+  first: {image: app, volumes: ['x:/x']}
+  second: {image: app, volumes: ['x:/x', 'y:/y']}
+  third: {image: app, volumes: ['y:/y', 'z:/z']}
+volumes: {x: {}, y: {}, z: {}}";
+    let mut cluster = running("", compose);
+
+    copies::begin_move(&mut cluster, "x");
+    assert_eq!(copies::transfer(&cluster).unwrap().1.volumes.len(), 3);
+}

@@ -97,7 +97,8 @@ pub fn left_out(spec: &DeploymentSpec) -> Vec<UnprotectedData> {
             UnprotectedData {
                 problem: format!("{name} has only one copy, and is in no backup: {what}"),
                 advice: format!(
-                    "move its data to a named volume on one node, or list {} as `disposable` in jaco.yaml",
+                    "move its data to a named volume on one node, or list {} as `disposable` in \
+                     jaco.yaml",
                     data.path
                 ),
                 name,

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::update_data::changed_services;
 use crate::cluster::deployment::{Deployment, Replica, ReplicaState, RevisionCause};
 use crate::cluster::one_off::{OneOff, OneOffRequest};
 use crate::cluster::state::ClusterState;
@@ -151,7 +150,12 @@ pub(crate) fn awaiting_retry(deployment: &Deployment) -> BTreeSet<ServiceName> {
 /// A database may get its old password back, while its clients keep the new one.
 pub(crate) fn verify_restored_data(deployment: &mut Deployment, to: u64) {
     let restored = &deployment.revisions[&to].spec;
-    if changed_services(deployment.spec(), restored).is_empty() {
+    let spec = deployment.spec();
+    if !spec
+        .services
+        .keys()
+        .any(|name| spec.changes_service(restored, name))
+    {
         return;
     }
 

@@ -84,7 +84,7 @@ pub(crate) fn record_progress(
         _ => return false,
     };
 
-    // A renamed migration continues the one that its release no longer has.
+    // A renamed migration also advances the mark of its former name.
     let migrated = &mut deployment.migrated;
     let mut owners = BTreeSet::from_iter(migrated.external.keys().cloned());
     owners.retain(|name| !revision.release.migrations.contains_key(name));
