@@ -59,7 +59,8 @@ END
     prints kept inside 'cat /outside-any-mount'
 
     echo edit >uploads/settings
-    prints 'changes to settings do not arrive' jaco deploy
+    jaco deploy
+    prints edit inside 'cat /uploads/settings'
 
     mkdir later
     printf 'added\0' >later/file

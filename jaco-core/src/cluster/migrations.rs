@@ -34,7 +34,7 @@ pub struct MigrationVersion {
 pub struct MigrationMark {
     /// The latest version that has passed completely.
     pub passed: MigrationVersion,
-    /// The latest version that has started. It may have changed the data even if it failed.
+    /// The version that has started last. It may have changed the data even if it failed.
     pub started: MigrationVersion,
     /// The number of steps of `started` that have passed.
     pub steps: usize,
@@ -52,11 +52,21 @@ pub struct MigratedData {
 impl MigrationMark {
     /// Records that a version has started, and that `steps` of its `total` steps have passed.
     pub(crate) fn advance(&mut self, version: MigrationVersion, steps: usize, total: usize) {
-        (self.started, self.steps) = (self.started, self.steps).max((version, steps));
+        let earlier = if self.started == version {
+            self.steps
+        } else {
+            0
+        };
+        (self.started, self.steps) = (version, steps.max(earlier));
 
         if steps >= total {
             self.passed = self.passed.max(version);
         }
+    }
+
+    /// Returns the latest version that may have changed the data.
+    pub(crate) fn latest(self) -> MigrationVersion {
+        self.started.max(self.passed)
     }
 
     pub(crate) fn has_step(self, version: MigrationVersion, step: usize) -> bool {

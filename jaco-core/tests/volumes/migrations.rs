@@ -9,7 +9,7 @@ use jaco_core::cluster::migrations::MigrationMarks;
 use jaco_core::cluster::volume_copies::{CopyStep, Transfer, TransferKind, TransferStage};
 
 use jaco_core::volumes::restores::RestoreOptions;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, seen};
 
 use super::undo::{COMPOSE, end_stage, migrated};
 use crate::support::copies::{VOLUME, begin_move, succeed_until};
@@ -111,6 +111,41 @@ fn failed_migration_does_not_cover_the_earlier_release() {
     assert!(serving(&cluster, "web").is_empty());
     end_hook(&mut cluster, Completed);
     assert_eq!(serving(&cluster, "web"), ["app:1"]);
+}
+
+#[test]
+fn steps_run_once_each_after_a_later_version_has_failed() {
+    let compose = COMPOSE.replace(
+        "[{command: migrate}]",
+        "[{command: first}, {command: second}]",
+    );
+    let mut cluster = deployed("", &compose);
+    restore_data_of(&mut cluster, MigrationMarks::new());
+    end_hook(&mut cluster, Failed);
+    update(&mut cluster, "", &compose, 2);
+
+    for state in [Failed, Completed, Completed] {
+        end_hook(&mut cluster, state);
+    }
+    assert!(hooks(&cluster).is_empty());
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+}
+
+#[test]
+fn volume_that_an_image_declares_repeats_no_migration() {
+    let mut cluster = deployed("", COMPOSE);
+    let web = shop::only(&cluster, "web");
+    let mut report = seen(&web, Running);
+    report.observation.volumes.insert("/uploads".to_owned());
+    cluster.must(Command::Observe {
+        node: web.node,
+        observations: vec![report],
+    });
+
+    cluster.must(shop::scale("web", 2));
+    run(&mut cluster);
+    assert!(hooks(&cluster).is_empty());
+    assert_eq!(serving(&cluster, "web"), ["app:1", "app:1"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
-//! `make bench NAME=pause`: the rate of pgbench with the default standby copy, as a share of its
-//! rate without one, and the longest pause of the PostgreSQL. It runs on a file system without
-//! reflinks and on one with them.
+//! `make bench NAME=pause`: the longest pause of a PostgreSQL that has a standby copy and is under
+//! pgbench, on a file system without reflinks and on one with them. For the default copy, it also
+//! prints the rate of pgbench as a share of its rate without a copy.
 //!
 //! A loop in the database's container writes the time every 10 ms. The longest gap is the pause.
 
@@ -21,6 +21,8 @@ use serde_json::Value;
 const PORT: u16 = 5432;
 /// The scale of pgbench for a database of about 1 GB.
 const SCALE_PER_GIGABYTE: usize = 66;
+/// The default interval of a standby copy, and some time to take it.
+const DEFAULT_COPY_SECONDS: usize = 360;
 const DISK_BYTES: u64 = 20 << 30;
 const TIMEOUT: Duration = Duration::from_secs(900);
 const HEARTBEAT: &str = "while usleep 10000; do read now rest </proc/uptime; echo $$now; done";
@@ -45,15 +47,44 @@ fn measure(file_system: &str) -> Result<()> {
     let host = bed.host(1);
     let project = Project::new("bpause")?;
     deploy_database(&bed, &project)?;
-    let rate_without = rate(host)?;
+    let rate_without = rate(host, DEFAULT_COPY_SECONDS)?;
+
+    apply(host, &project, "volumes: {db: {standby: 5s, pause: 60s}}\n")?;
+    let (_, pause) = rate_and_pause(&bed, setting("JACO_BENCH_SECONDS", 120))?;
+    Row::new(&format!("pause_{file_system}"), pause, "s").print();
 
     apply(host, &project, "")?;
-    let first_copy = standby_after(host, &Value::Null)?;
-    let beats = heartbeat_file(&bed)?;
+    let (rate_with, pause) = rate_and_pause(&bed, DEFAULT_COPY_SECONDS)?;
+    let share = 100.0 * rate_with / rate_without;
+    Row::new(&format!("default_pause_{file_system}"), pause, "s").print();
+    Row::new(&format!("default_rate_{file_system}"), share, "%").print();
+    Ok(())
+}
+
+/// Runs pgbench, and returns its transactions per second.
+fn rate(host: &Host, seconds: usize) -> Result<f64> {
+    query(host, PORT, "CHECKPOINT")?;
+    let report = pgbench(
+        host,
+        PORT,
+        &["--client", "4", "--time", &seconds.to_string()],
+    )?;
+
+    let (_, rate) = report
+        .split_once("tps = ")
+        .context("pgbench has printed no rate")?;
+    Ok(rate.split(' ').next().unwrap_or_default().parse()?)
+}
+
+/// Returns the rate of pgbench and the longest pause. Fails unless a copy succeeds.
+fn rate_and_pause(bed: &Bed, seconds: usize) -> Result<(f64, f64)> {
+    let host = bed.host(1);
+    let last_copy = standby_after(host, &Value::Null)?;
+    let beats = heartbeat_file(bed)?;
     let beats_before = fs::read_to_string(&beats)?.lines().count();
-    let rate_with = rate(host)?;
-    let row = &host.jaco_json(&["volume", "status"])?["volumes"][0];
-    ensure!(row["standby_at"] != first_copy, "no copy was taken: {row}");
+
+    let rate = rate(host, seconds)?;
+    standby_after(host, &last_copy)?;
 
     let beats = fs::read_to_string(&beats)?;
     let times: Vec<f64> = beats
@@ -61,30 +92,8 @@ fn measure(file_system: &str) -> Result<()> {
         .skip(beats_before)
         .flat_map(str::parse)
         .collect();
-    let pause = times
-        .windows(2)
-        .map(|pair| pair[1] - pair[0])
-        .fold(0.0, f64::max);
-    Row::new(&format!("pause_{file_system}"), pause, "s").print();
-    Row::new(
-        &format!("rate_{file_system}"),
-        100.0 * rate_with / rate_without,
-        "%",
-    )
-    .print();
-    Ok(())
-}
-
-/// Returns the transactions per second over the default interval of a copy, and its duration.
-fn rate(host: &Host) -> Result<f64> {
-    query(host, PORT, "CHECKPOINT")?;
-    let seconds = setting("JACO_BENCH_SECONDS", 420).to_string();
-    let report = pgbench(host, PORT, &["--client", "4", "--time", &seconds])?;
-
-    let (_, rate) = report
-        .split_once("tps = ")
-        .context("pgbench has printed no rate")?;
-    Ok(rate.split(' ').next().unwrap_or_default().parse()?)
+    let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
+    Ok((rate, gaps.fold(0.0, f64::max)))
 }
 
 fn deploy_database(bed: &Bed, project: &Project) -> Result<()> {

@@ -174,7 +174,7 @@ fn lose_host(bed: &Bed, acked: &Acknowledged) {
     .unwrap();
     let doctor = standby.jaco(&["doctor"]).unwrap().stdout;
     let doctor = String::from_utf8_lossy(&doctor);
-    assert!(doctor.contains("keeps the newer data"), "{doctor}");
+    assert!(doctor.contains("which may be newer"), "{doctor}");
     let running = lost.docker_text(&["ps", "--quiet", "--filter", "name=shop-db"]);
     assert_eq!(running.unwrap(), "");
 }

@@ -70,7 +70,7 @@ impl Deployment {
         let version = self.migration_version(owner);
         let marks = self.marks(self.spec(), owner);
 
-        self.has_migration(owner) && marks.iter().any(|mark| mark.started > version)
+        self.has_migration(owner) && marks.iter().any(|mark| mark.latest() > version)
     }
 
     /// Returns true if a volume lacks a version that has passed, because it is older or new.

@@ -111,7 +111,7 @@ fn set_marks(
     mut marks: MigrationMarks,
 ) {
     // A cluster whose clock was ahead must not mark the versions that are yet to be deployed.
-    marks.retain(|_, mark| mark.started.created_at <= state.clock);
+    marks.retain(|_, mark| mark.latest().created_at <= state.clock);
 
     let deleted = state.deleted.get_mut(name);
     let deleted = deleted.map(|record| &mut record.deployment);

@@ -88,6 +88,21 @@ fn set_name(state: &mut ClusterState, name: &DeploymentName, key: &str, volume: 
     let change = |deployment: &mut Arc<Deployment>| {
         let deployment = Arc::make_mut(deployment);
 
+        // Learning of a volume or of its name must not repeat a migration.
+        let former = deployment
+            .spec()
+            .volumes
+            .get(key)
+            .map(|known| known.engine_name.clone());
+        let migrated = &mut deployment.migrated;
+        let marks = match former {
+            Some(former) => migrated.volumes.remove(&former),
+            None => Some(migrated.external.clone()).filter(|marks| !marks.is_empty()),
+        };
+        migrated
+            .volumes
+            .extend(marks.map(|marks| (volume.to_owned(), marks)));
+
         for number in Vec::from_iter(deployment.revisions.keys().copied()) {
             deployment.change_revision(number, |revision| {
                 let spec = Arc::make_mut(&mut revision.spec);
