@@ -70,7 +70,8 @@ fn action() -> impl Strategy<Value = Action> {
         2 => Just(Action::Copy),
         1 => Just(Action::Move),
         2 => Just(Action::Promote),
-        2 => (0..8_usize, 1..=3_u8).prop_map(|(backup, volumes)| Action::Restore { backup, volumes }),
+        2 => (0..8_usize, 1..=3_u8)
+            .prop_map(|(backup, volumes)| Action::Restore { backup, volumes }),
         1 => (0..2_usize).prop_map(Action::Import),
     ]
 }
