@@ -190,7 +190,7 @@ image_updates() {
 # Continues after `image_updates`, whose update it undoes first.
 undo() {
     inside db 'echo original >/data/rows'
-    run_block undo --previous
+    run_block undo 'jaco history'
     prints VERSION=1 inside db env
     prints original inside db 'cat /data/rows'
 

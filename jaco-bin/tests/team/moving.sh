@@ -65,7 +65,7 @@ END
     mkdir later
     printf 'added\0' >later/file
     sed -i "s|volumes: \[|&'./later:/later', |" compose.yaml
-    sed -i 's|^\( *\)"\?./uploads"\?: data|\1./later: data\n&|' jaco.yaml
+    echo 'services: [{name: db, binds: {./later: data}}]' >>jaco.yaml
     fails 'copy folder ./later.*--move-in' jaco deploy
     jaco deploy --move-in
     prints added inside 'head -c 5 /later/file'
