@@ -84,7 +84,7 @@ END
     prints "hostname: .?$name" cat ../out/compose.yaml
 
     # Either side can have the newer data now, although no container runs.
-    fails 'the cluster has its own ./uploads' jaco deploy
+    fails 'the cluster has its own ./later' jaco deploy
 
     printf '\0' >../out/jaco-volumes/db/binary
     (cd ../out && jaco validate)
