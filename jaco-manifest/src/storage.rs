@@ -29,7 +29,7 @@ pub enum MountStorage {
 }
 
 impl VolumeSpec {
-    /// Returns true for a plain volume, and for one that stands for a disk or a path of its host.
+    /// Returns true if the data is on a disk of the node, also through `driver_opts`.
     pub(crate) fn is_on_disk(&self) -> bool {
         !self.external
             && !self.is_remote()
