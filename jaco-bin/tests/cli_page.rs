@@ -95,7 +95,7 @@ fn section(page: &mut String, command: &mut Command, level: usize) {
         "#".repeat(level),
         about(command)
     );
-    // `jaco backup schedule` has both its own arguments and subcommands.
+    // `jaco backup` has both its own arguments and subcommands.
     let has_own = command.get_arguments().any(is_own);
     if has_own || !command.has_subcommands() {
         let usage = command.render_usage().to_string();

@@ -27,12 +27,6 @@ calls! {
         /// Removes the credential of a registry.
         log_out_of_registry = ClusterClient::log_out_of_registry(NameRequest)
             -> use_cases::receipt::RegistryLoggedOut;
-        /// Creates or replaces the backup schedule.
-        schedule_backups = ClusterClient::schedule_backups(ScheduleBackupsRequest)
-            -> use_cases::receipt::BackupScheduleSet;
-        /// Removes the backup schedule.
-        end_backup_schedule = ClusterClient::end_backup_schedule(Empty)
-            -> use_cases::receipt::BackupScheduleRemoved;
         /// Removes unused images now.
         prune_images = ClusterClient::prune_images(Empty) -> images::view::image::ImageList;
         /// Starts or cancels the drain of a node.
@@ -156,6 +150,9 @@ calls! {
         /// Creates or updates a rehearsal.
         rehearse = PreviewClient::rehearse(RehearseRequest)
             -> deployments::view::changes::AppliedRevision;
+        /// Starts a private copy of a service on a backup.
+        open_backup = PreviewClient::open_backup(OpenBackupRequest)
+            -> deployments::view::changes::AppliedRevision;
         /// Sets the git branch that a deployment follows.
         add_source = SourceClient::add(SourceRequest) -> deployments::view::sources::SourceList,
             since Version::new(0, 4, 0);
@@ -192,7 +189,7 @@ calls! {
             -> volumes::view::recovery::StoreListing;
         /// Returns the target and the changes of a rollback.
         plan_rollback = ReleasesClient::plan_rollback(RollbackRequest)
-            -> deployments::rollouts::rollback_plan::RollbackPlan;
+            -> deployments::way_back::plan::RollbackPlan;
         /// Returns the cluster and its members.
         cluster_status = ClusterClient::status(ReadRequest) -> health::view::cluster::ClusterStatus;
         /// Lists the nodes with their resources and versions.
@@ -209,9 +206,6 @@ calls! {
         slow_paths = ClusterClient::slow_paths(ReadRequest) -> ingress::view::slow_paths::SlowPaths;
         /// Lists the registries that the cluster has credentials for.
         registries = ClusterClient::registries(ReadRequest) -> images::view::registry::RegistryList;
-        /// Returns the backup schedule.
-        backup_schedule = ClusterClient::backup_schedule(ReadRequest)
-            -> volumes::view::backup::ScheduledBackups;
         /// Lists the images on every node.
         images = ClusterClient::images(Empty) -> images::view::image::ImageList;
         /// Returns the layers of an image that each node lacks.
@@ -252,7 +246,7 @@ calls! {
             -> volumes::view::volume_copies::SnapshotHistory;
         /// Returns the notices of a restore without beginning it.
         preview_restore = VolumeClient::preview_restore(SnapshotRequest)
-            -> volumes::view::volume_copies::CopyStatus;
+            -> deployments::way_back::plan::RollbackPlan;
         /// Lists the operator tokens.
         tokens = TokenClient::list(ReadRequest) -> health::view::cluster::TokenList;
         /// Returns the caller's name and rights.

@@ -11,8 +11,9 @@ use jaco_core::access::{Caller, Rights, Role};
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::variables::VariableChange;
+use jaco_core::cluster::way_back::RollbackOrder;
+use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal};
-use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::deployments::view::revision_diff::RevisionRange;
 use jaco_core::deployments::view::source_commits::CommitPlan;
@@ -38,7 +39,7 @@ use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
 use jaco_core::ports::{NodeApi, NodeError, RuntimeError};
 use jaco_core::secret::Secret;
-use jaco_core::use_cases::releases::{RollbackOrder, roll_back};
+use jaco_core::use_cases::way_back::roll_back;
 use jaco_core::use_cases::{Offload, PlanQuery, SameThread, UseCases, variables};
 use jaco_testkit::builders::{Cluster, deployment, service};
 
@@ -156,7 +157,7 @@ fn rollback_to_another_volume_must_be_accepted() {
     let error = ready(roll_back(&node, &root(), &order)).unwrap_err();
     assert_eq!(error.code, ErrorCode::LossNotAccepted);
 
-    order.accepted.subjects.insert("app".to_owned());
+    order.terms.accepted.insert("app".to_owned());
     ready(roll_back(&node, &root(), &order)).unwrap();
 }
 

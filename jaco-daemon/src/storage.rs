@@ -72,7 +72,7 @@ impl MemberStorage {
         let backups = Arc::new(BackupService {
             member: link.member.clone(),
             blobs: Arc::clone(&blobs),
-            disk: Arc::clone(&ports.disk),
+
             media: opened.backups,
         });
 

@@ -7,14 +7,15 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::variables::VariableChange;
-use jaco_core::deployments::rollouts::rollback_plan::{RollbackScope, plan};
-use jaco_core::error::{Error, ErrorCode};
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope, RollbackTarget};
+use jaco_core::deployments::way_back::plan::KeptValue;
+use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::notice::Notice;
 use jaco_core::ports::control_plane::DeployOptions;
 use jaco_core::status::verdict::verdict;
 use jaco_core::use_cases::UseCases;
-use jaco_core::use_cases::releases::{self, RollbackOrder};
+use jaco_core::use_cases::{releases, way_back};
 use jaco_daemon::Daemon;
 use jaco_testkit::builders::serving_images;
 use jaco_testkit::fakes::Behaviour;
@@ -125,7 +126,7 @@ impl Incident {
     async fn go_back(&self) {
         let api = self.daemon.control_plane();
 
-        releases::roll_back(
+        way_back::roll_back(
             &*api,
             &self.root,
             &RollbackOrder::new(self.name.clone(), RollbackScope::Release, None),
@@ -144,7 +145,8 @@ impl Incident {
         assert!(self.shop.containers().await.is_empty());
 
         let api = self.daemon.control_plane();
-        let applied = releases::undelete(&*api, &self.root, &self.name)
+        let order = RollbackOrder::of(self.name.clone(), RollbackTarget::Deleted);
+        let applied = way_back::roll_back(&*api, &self.root, &order)
             .await
             .unwrap();
         pass_a_minute().await;
@@ -154,7 +156,7 @@ impl Incident {
     async fn roll_back_to(&self, revision: u64) {
         let api = self.daemon.control_plane();
 
-        releases::roll_back(
+        way_back::roll_back(
             &*api,
             &self.root,
             &RollbackOrder::new(self.name.clone(), RollbackScope::Revision, Some(revision)),
@@ -228,14 +230,10 @@ async fn new_variables_do_not_displace_the_previous_code() {
     }
 
     let state = incident.shop.machine.state();
-    let planned = |to| plan(&state, &incident.name, to, RollbackScope::Release).unwrap();
-    assert_eq!(planned(None).to, 1);
-    assert_eq!(
-        planned(None).notices,
-        [Notice::VariablesKept {
-            names: "KEY".to_owned()
-        }]
-    );
+    let order = RollbackOrder::new(incident.name.clone(), RollbackScope::Release, None);
+    let plan = way_back::plan(&state, &order).unwrap();
+    assert_eq!(plan.to, 2);
+    assert_eq!(plan.kept, [KeptValue::Variable("KEY".to_owned())]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -407,16 +405,21 @@ async fn rollback_of_code_keeps_a_rotated_variable() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn variable_goes_back_only_with_its_own_revision() {
+async fn variable_goes_back_only_with_the_old_values() {
     let incident = Incident::after_update("", WEB).await;
     incident.set_key(7).await.unwrap();
     incident.set_key(8).await.unwrap();
 
-    let state = incident.shop.machine.state();
-    let error = plan(&state, &incident.name, Some(3), RollbackScope::Release).unwrap_err();
-    assert!(error.message.contains("--to 3"), "{error}");
+    let api = incident.daemon.control_plane();
+    let mut order = RollbackOrder::new(incident.name.clone(), RollbackScope::Revision, Some(4));
+    let refused = way_back::roll_back(&*api, &incident.root, &order).await;
+    assert!(refused.unwrap_err().message.contains("--old-values"));
+    assert_eq!(incident.variable("KEY"), "8");
 
-    incident.roll_back_to(3).await;
+    order.terms.takes_old_values = true;
+    way_back::roll_back(&*api, &incident.root, &order)
+        .await
+        .unwrap();
     assert_eq!(incident.variable("KEY"), "7");
 }
 
@@ -429,7 +432,7 @@ async fn rollback_that_cannot_keep_a_variable_is_refused() {
 
     let api = incident.daemon.control_plane();
     let order = RollbackOrder::new(incident.name.clone(), RollbackScope::Revision, Some(2));
-    let refused = releases::roll_back(&*api, &incident.root, &order).await;
+    let refused = way_back::roll_back(&*api, &incident.root, &order).await;
     assert!(
         refused
             .unwrap_err()
@@ -439,7 +442,7 @@ async fn rollback_that_cannot_keep_a_variable_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rollback_opens_a_route_only_if_that_is_accepted() {
+async fn rollback_opens_a_route_only_with_the_old_values() {
     let incident = Incident::after_update("", WEB).await;
     let jaco = JACO.replace("tls: off", "tls: off, allow: [192.0.2.1]");
     incident.apply_files(&jaco, &WEB.replace("TAG", "2")).await;
@@ -454,14 +457,16 @@ async fn rollback_opens_a_route_only_if_that_is_accepted() {
         (RollbackScope::Revision, Some(2)),
     ] {
         let order = RollbackOrder::new(incident.name.clone(), scope, to);
-        let refused = releases::roll_back(&*api, &incident.root, &order).await;
-        assert_eq!(refused.unwrap_err().code, ErrorCode::LossNotAccepted);
+        way_back::roll_back(&*api, &incident.root, &order)
+            .await
+            .unwrap();
+        pass_a_minute().await;
         assert_eq!(allowed(), 1);
     }
 
-    let mut order = RollbackOrder::new(incident.name.clone(), RollbackScope::Release, None);
-    order.accepted.subjects.insert("shop.test".to_owned());
-    let applied = releases::roll_back(&*api, &incident.root, &order).await;
+    let mut order = RollbackOrder::new(incident.name.clone(), RollbackScope::Revision, Some(2));
+    order.terms.takes_old_values = true;
+    let applied = way_back::roll_back(&*api, &incident.root, &order).await;
     applied.unwrap();
     assert_eq!(allowed(), 0);
 }

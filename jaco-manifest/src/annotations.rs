@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::bind_facts::{ComposeOrigin, LastingBinds, OwnersByBind};
 use super::data_volumes::KnownVolumes;
 use super::interpolate::OverriddenDefaults;
-use super::variable_uses::{AbsentEnvFiles, VariableUses};
+use super::variable_uses::{AbsentEnvFiles, ValueTemplate, VariableUses};
 use crate::values::id::{ServiceName, short_id};
 use crate::values::image_reference::Digest;
 
@@ -31,6 +31,9 @@ pub struct BundleFacts {
     /// True if the client could not read the deployment's variables.
     pub has_placeholders: bool,
     pub variable_uses: Option<VariableUses>,
+    /// The values that depend on variables, if the cluster is not one of their sources.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_templates: Option<Vec<ValueTemplate>>,
     pub absent_env_files: AbsentEnvFiles,
     /// The names of the compose files, apart from a usual one such as `compose.yaml`.
     pub compose_variants: BTreeSet<String>,

@@ -14,6 +14,7 @@ use super::variable_uses::{
 };
 use super::yaml::scalar::parse_bool;
 use super::yaml::{self, Value, YamlNode};
+use crate::kept::KeptValue;
 use crate::values::error::Error;
 use crate::values::hash::sha256_hex;
 use crate::values::id::ServiceName;
@@ -231,7 +232,11 @@ impl Bundle {
     /// old ones may have leaked. Returns the names of those that differed.
     ///
     /// A variable that is part of the code in both releases keeps its old value.
-    pub fn keep_variables_of(&mut self, running: &Self) -> Result<BTreeSet<String>, Error> {
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed` if the older release cannot take one of the values.
+    pub fn keep_stored_variables(&mut self, running: &Self) -> Result<BTreeSet<String>, Error> {
         let (Some(mut uses), Some(newer)) = (
             self.facts.variable_uses.clone(),
             running.facts.variable_uses.clone(),
@@ -444,13 +449,13 @@ impl Bundle {
             .collect()
     }
 
-    fn document(&self) -> Option<YamlNode> {
+    pub(crate) fn document(&self) -> Option<YamlNode> {
         let findings = Findings::default();
 
         yaml::parse(&self.compose, findings.open(""), &findings)
     }
 
-    fn set_document(&mut self, document: &YamlNode) {
+    pub(crate) fn set_document(&mut self, document: &YamlNode) {
         self.compose.clear();
         yaml::write_json(document, &mut self.compose);
     }
@@ -480,13 +485,7 @@ fn supply(
 }
 
 fn cannot_keep(names: &str) -> Error {
-    let message = format!(
-        "the earlier release cannot take the current value of {names}; choose another one from \
-         `jaco history`, or first return to its value with `jaco env set --apply` (`jaco history \
-         --diff --show-secrets` compares values)"
-    );
-
-    Error::invalid("variables", message)
+    KeptValue::Variable(names.to_owned()).refusal("it needs the project's files for that value")
 }
 
 fn refusal(name: &str, template: &ValueTemplate) -> Error {
@@ -502,7 +501,11 @@ fn refusal(name: &str, template: &ValueTemplate) -> Error {
     Error::invalid("variables", message)
 }
 
-fn replace(document: &mut YamlNode, template: &ValueTemplate, text: Option<String>) -> Option<()> {
+pub(crate) fn replace(
+    document: &mut YamlNode,
+    template: &ValueTemplate,
+    text: Option<String>,
+) -> Option<()> {
     let node = find(document, &template.path)?;
     if !is_harmless(&template.path) && node.as_text() != text.as_deref() {
         return None;

@@ -46,6 +46,7 @@ mod image_update_key;
 pub mod inputs;
 pub mod interpolate;
 mod jaco;
+pub mod kept;
 pub mod labels;
 pub mod managed_volumes;
 mod merge;

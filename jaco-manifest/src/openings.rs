@@ -92,7 +92,7 @@ impl DeploymentSpec {
     }
 
     /// Returns true if the clients of a route of `old` still have a way in.
-    fn replaces_route(&self, old: &Self, route: &RouteSpec) -> bool {
+    pub(crate) fn replaces_route(&self, old: &Self, route: &RouteSpec) -> bool {
         let leads_there = |own: &RouteSpec| {
             let has_moved = old.route_for(own.domain.as_str(), &own.path).is_none()
                 && !covers(&route.path, &own.path);
@@ -111,7 +111,7 @@ impl DeploymentSpec {
     }
 
     /// Returns true if the clients of an earlier published port still have a way in.
-    fn replaces_port(&self, service: &ServiceName, port: &PublishedPort) -> bool {
+    pub(crate) fn replaces_port(&self, service: &ServiceName, port: &PublishedPort) -> bool {
         self.public_ports().any(|(name, own)| {
             has_same_address(own, port)
                 || (name, own.container, own.protocol) == (service, port.container, port.protocol)

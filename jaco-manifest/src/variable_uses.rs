@@ -52,7 +52,7 @@ pub struct EnvStandIn {
 
 /// A value as it was written.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ValueTemplate {
+pub struct ValueTemplate {
     /// The keys and positions that lead to it.
     pub(super) path: Vec<String>,
     pub(super) text: String,
@@ -130,10 +130,7 @@ impl VariableUses {
     /// Returns true if a variable is only passed to containers. Otherwise it is part of the code,
     /// like the tag of an image.
     pub(super) fn is_passed_on(&self, name: &str) -> bool {
-        !self.need_files.contains(name)
-            && self.templates_with(name).all(|template| {
-                is_opaque(&Vec::from_iter(template.path.iter().map(String::as_str)))
-            })
+        !self.need_files.contains(name) && self.templates_with(name).all(ValueTemplate::is_opaque)
     }
 
     pub(super) fn templates_with(&self, name: &str) -> impl Iterator<Item = &ValueTemplate> {
@@ -197,6 +194,13 @@ impl VariableUses {
             )
         })?;
         Ok((!template.is_bare || filled.unset.is_empty()).then_some(filled.text))
+    }
+}
+
+impl ValueTemplate {
+    /// Returns true if JACO only passes the value on to a container.
+    pub(super) fn is_opaque(&self) -> bool {
+        is_opaque(&Vec::from_iter(self.path.iter().map(String::as_str)))
     }
 }
 

@@ -9,6 +9,7 @@ use jaco_core::cluster::command::{ClusterInit, NewNode, Observed, Step};
 use jaco_core::cluster::deployment::{Observation, Phase, Replica, ReplicaState};
 use jaco_core::cluster::mesh_pool::MeshPool;
 use jaco_core::cluster::node::{Engine, Isolation, MeshBackend, MeshEnd, NodeReport};
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
 use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, invariants};
 use jaco_core::error::Error;
 use jaco_core::id::{ClusterId, DeploymentName, MeshKey, NodeName, ServiceName, SpecHash};
@@ -402,4 +403,9 @@ pub fn init() -> Command {
         token_hash: "bootstrap".to_owned(),
     };
     Command::ClusterInit(Box::new(init))
+}
+
+/// Returns the command of `jaco rollback`, with `--to` if a revision is given.
+pub fn revert(deployment: DeploymentName, to: Option<u64>) -> Command {
+    Command::go_back(RollbackOrder::new(deployment, RollbackScope::Revision, to))
 }

@@ -14,7 +14,7 @@ const KNOWN_BREACHES: usize = 1;
 /// The calls that change nothing.
 const READING_CALLS: &str = "\
     DnsRecords/List \
-    Audit/Follow Audit/List Cluster/BackupSchedule Cluster/CheckNetwork Cluster/Diagnose \
+    Audit/Follow Audit/List Cluster/CheckNetwork Cluster/Diagnose \
     Cluster/Images Cluster/Networks Cluster/Nodes Cluster/Registries Cluster/SlowPaths \
     Cluster/Status Cluster/Top Cluster/UsageHistory Deploy/Diff Deploy/History Deploy/Missing \
     Deploy/OutdatedImages Deploy/Plan Deploy/PlanPush Deploy/Rollout Deploy/RunningImages \
@@ -35,12 +35,12 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
     ),
     (
         "a run has one cluster, and no medium for archives",
-        "Cluster/Backup Cluster/ScheduleBackups Cluster/EndBackupSchedule Volume/Backup \
+        "Cluster/Backup Volume/Backup \
          Volume/RestoreDeployment Imports/Prepare Disasters/Restore Disasters/Leave",
     ),
     (
         "the fake engine cannot attach to a container, build, or check a login",
-        "Exec/Run Exec/RunOneOff Deploy/BuildImage Cluster/LogInToRegistry \
+        "Exec/Run Exec/RunOneOff Preview/OpenBackup Deploy/BuildImage Cluster/LogInToRegistry \
          Cluster/LogOutOfRegistry",
     ),
     (

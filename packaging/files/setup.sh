@@ -31,7 +31,7 @@ install() {
         chown jaco:jaco "$directory"
         chmod 750 "$directory"
     done
-    # For `jaco backup schedule`. An existing directory can be a network mount.
+    # For `jaco backup store`. An existing directory can be a network mount.
     if [ ! -e /var/backups/jaco ]; then
         mkdir -p /var/backups
         mkdir -m 700 /var/backups/jaco

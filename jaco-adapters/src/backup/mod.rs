@@ -6,7 +6,6 @@
 
 pub mod repositories;
 pub mod s3;
-pub mod store;
 
 use std::collections::{BTreeMap, btree_set};
 use std::io::{self, SeekFrom};
@@ -256,7 +255,7 @@ fn read(file: &mut dyn BackupFile, range: ByteRange) -> Result<Vec<u8>, Error> {
 }
 
 fn not_a_backup() -> Error {
-    let message = "this file is not a cluster backup; create one with `jaco backup export-state`";
+    let message = "this file is not a cluster backup; create one with `jaco cluster export`";
     Error::new(ErrorCode::BackupInvalid, message)
 }
 

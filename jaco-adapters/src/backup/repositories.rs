@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_core::cluster::backup::job::PARTIAL;
 use jaco_core::ports::BackupStoreError;
 use jaco_core::ports::volume_copies::{FileCall, FileListing, MAX_FILE_BYTES, RepositoryFiles};
 
+/// The suffix of a file that is being written.
+const PARTIAL: &str = ".partial";
 /// The age at which a partial file can only have been left by a crash.
 const STALE_AFTER: Duration = Duration::from_secs(3_600);
 

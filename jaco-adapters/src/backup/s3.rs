@@ -1,28 +1,22 @@
-//! Stores scheduled backups in an S3-compatible store (ADR 0019).
+//! Keeps the files of a store in an S3-compatible store (ADR 0019).
 
-use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use futures::stream;
 use http::{Request, Response, StatusCode, header};
 use http_body_util::combinators::BoxBody;
-use http_body_util::{BodyExt, Empty, Full, StreamBody};
-use hyper::body::{Frame, Incoming};
+use http_body_util::{BodyExt, Empty, Full};
+use hyper::body::Incoming;
 use jaco_core::cluster::backup::destination::Bucket as Settings;
-use jaco_core::ports::backup_store::{BackupFile, BackupStore, BackupStoreError};
-use jaco_core::ports::container_runtime::Archive;
+use jaco_core::ports::backup_store::BackupStoreError;
 use jaco_core::ports::volume_copies::{FileCall, FileListing, MAX_FILE_BYTES, RepositoryFiles};
 use md5::{Digest, Md5};
-use parking_lot::Mutex;
 use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
-use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 
 use crate::transport::web;
 use crate::transport::xml::XmlElement;
@@ -39,8 +33,6 @@ const MAX_TEXT_BYTES: usize = 4 << 20;
 const MAX_LIST_PAGES: usize = 1_000;
 /// Maximum total size of a listing, in bytes.
 const MAX_LIST_BYTES: usize = 128 << 20;
-/// Number of bytes per read from disk.
-const CHUNK_BYTES: usize = 256 << 10;
 
 /// Header with the MD5 checksum of the body. The name is in lower case because the header is
 /// signed.
@@ -60,24 +52,17 @@ pub struct ObjectStore {
     credentials: Credentials,
     /// Key prefix, which is either empty or ends with a slash.
     folder: String,
-    /// Directory for temporary copies of archives during transfers.
-    scratch: PathBuf,
+
     client: web::WebClient<Body>,
-    /// The size of each uploaded archive, which limits how much is read back.
-    written: Mutex<BTreeMap<String, u64>>,
 }
 
 impl ObjectStore {
-    /// Creates a store. `scratch` must be a directory with enough space for one backup.
+    /// Creates a store.
     ///
     /// # Errors
     ///
     /// Fails if the settings do not form a valid URL.
-    pub fn new(
-        settings: &Settings,
-        secret_key: &str,
-        scratch: &Path,
-    ) -> Result<Self, BackupStoreError> {
+    pub fn new(settings: &Settings, secret_key: &str) -> Result<Self, BackupStoreError> {
         let endpoint = settings
             .url()
             .parse()
@@ -100,9 +85,8 @@ impl ObjectStore {
                 "" => String::new(),
                 folder => format!("{folder}/"),
             },
-            scratch: scratch.to_owned(),
+
             client: web::client(TIMEOUT),
-            written: Mutex::default(),
         })
     }
 
@@ -201,101 +185,6 @@ impl ObjectStore {
         let body = self.send(get, empty_body()).await?.into_body();
         (web::read_body(body, timeout, limit).await).map_err(connection_failed)
     }
-
-    /// Creates an unlinked temporary file, which is deleted when it is closed.
-    async fn spool(&self) -> io::Result<tokio::fs::File> {
-        static FILES: AtomicU64 = AtomicU64::new(0);
-        let number = FILES.fetch_add(1, Ordering::Relaxed);
-        let path = self.scratch.join(format!("backup-{number}.partial"));
-        // Remove any file left by a daemon that was killed between the next two steps.
-        let _ = tokio::fs::remove_file(&path).await;
-        let mut options = tokio::fs::OpenOptions::new();
-        let options = options.read(true).write(true).create_new(true).mode(0o600);
-        let file = options.open(&path).await?;
-        tokio::fs::remove_file(&path).await?;
-        Ok(file)
-    }
-}
-
-#[async_trait]
-impl BackupStore for ObjectStore {
-    async fn put(
-        &self,
-        name: &str,
-        mut archive: Box<dyn Archive>,
-    ) -> Result<u64, BackupStoreError> {
-        // Spool the archive to disk, because the store needs its size in advance.
-        let mut file = self.spool().await?;
-        let mut size = 0;
-        let mut checksum = Md5::new();
-        while let Some(chunk) = archive.next().await {
-            let chunk = chunk.map_err(io::Error::other)?;
-            checksum.update(&chunk);
-            file.write_all(&chunk).await?;
-            size += chunk.len() as u64;
-        }
-        file.flush().await?;
-        file.rewind().await?;
-        let key = self.key(name);
-        let mut put = self.bucket.put_object(Some(&self.credentials), &key);
-        // Buckets with object lock require a checksum.
-        let checksum = BASE64_STANDARD.encode(checksum.finalize());
-        put.headers_mut().insert(CONTENT_MD5, checksum);
-        self.send(put, (content(file), size)).await?;
-        self.written.lock().insert(name.to_owned(), size);
-        Ok(size)
-    }
-
-    async fn get(&self, name: &str) -> Result<Box<dyn BackupFile>, BackupStoreError> {
-        let size = *self
-            .written
-            .lock()
-            .get(name)
-            .ok_or(BackupStoreError::NotFound)?;
-        let mut received = 0;
-        let key = self.key(name);
-        let get = self.bucket.get_object(Some(&self.credentials), &key);
-        let mut body = self.send(get, empty_body()).await?.into_body();
-        let mut file = self.spool().await?;
-        loop {
-            let frame = tokio::time::timeout(TIMEOUT, body.frame()).await;
-            let Some(frame) = frame.map_err(|_| connection_failed("response timed out"))? else {
-                break;
-            };
-            if let Ok(chunk) = frame.map_err(connection_failed)?.into_data() {
-                received += chunk.len() as u64;
-                if received > size {
-                    return Err(BackupStoreError::Oversized { written: size });
-                }
-                file.write_all(&chunk).await?;
-            }
-        }
-        file.flush().await?;
-        file.rewind().await?;
-        Ok(Box::new(file.into_std().await))
-    }
-
-    async fn keep(&self, _name: &str) -> Result<(), BackupStoreError> {
-        // Objects are uploaded under their final name, so there is nothing to rename.
-        Ok(())
-    }
-
-    async fn names(&self) -> Result<Vec<String>, BackupStoreError> {
-        let (files, _) = self.list(&self.folder, true).await?;
-        let names = files
-            .iter()
-            .filter_map(|(key, _)| key.strip_prefix(&self.folder));
-        Ok(names.map(str::to_owned).collect())
-    }
-
-    async fn remove(&self, name: &str) -> Result<(), BackupStoreError> {
-        let key = self.key(name);
-        let delete = self.bucket.delete_object(Some(&self.credentials), &key);
-        match self.send(delete, empty_body()).await {
-            Ok(_) | Err(BackupStoreError::NotFound) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
 }
 
 #[async_trait]
@@ -305,7 +194,13 @@ impl RepositoryFiles for ObjectStore {
         let key = self.key(path);
         let listing: FileListing = match call {
             FileCall::Read(_, range) => return Ok(self.read(&key, *range).await?.into()),
-            FileCall::Remove(_) => return self.remove(path).await.map(|()| Vec::new()),
+            FileCall::Remove(_) => {
+                let delete = self.bucket.delete_object(Some(&self.credentials), &key);
+                return match self.send(delete, empty_body()).await {
+                    Ok(_) | Err(BackupStoreError::NotFound) => Ok(Vec::new()),
+                    Err(error) => Err(error),
+                };
+            }
             FileCall::Write(_) => {
                 let mut put = self.bucket.put_object(Some(&self.credentials), &key);
                 let checksum = BASE64_STANDARD.encode(Md5::digest(&data));
@@ -373,17 +268,6 @@ fn connection_failed(error: impl std::fmt::Display) -> BackupStoreError {
 
 fn empty_body() -> (Body, u64) {
     (Empty::new().map_err(|never| match never {}).boxed(), 0)
-}
-
-/// Streams a file as a request body.
-fn content(file: tokio::fs::File) -> Body {
-    let chunks = stream::try_unfold(file, |mut file| async move {
-        let mut chunk = vec![0; CHUNK_BYTES];
-        let count = file.read(&mut chunk).await?;
-        chunk.truncate(count);
-        Ok((count > 0).then(|| (Frame::data(Bytes::from(chunk)), file)))
-    });
-    BodyExt::boxed(StreamBody::new(chunks))
 }
 
 async fn text(answer: Response<Incoming>) -> Result<String, BackupStoreError> {

@@ -219,6 +219,12 @@ fn request(rpc: &Rpc) -> Vec<u8> {
         | "HostData/Forget"
         | "Disasters/AdoptVolume"
         | "Volume/Cancel" => volume().encode_to_vec(),
+        "Preview/OpenBackup" => proto::OpenBackupRequest {
+            name: format!("{}.rehearsal-1", name()),
+            service: "web".to_owned(),
+            ..Default::default()
+        }
+        .encode_to_vec(),
         "Imports/Prepare" | "Volume/Restore" => proto::VolumePiece {
             volume: Some(volume()),
             data: Vec::new(),

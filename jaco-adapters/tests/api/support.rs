@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
-use jaco_core::cluster::backup::schedule::BackupPlan;
+use jaco_core::deployments::way_back::plan::RollbackPlan;
+
 use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::cluster::sources::GitSource;
@@ -158,10 +159,6 @@ impl ClusterCalls for Daemon {
 
     async fn back_up(&self, _: &Caller) -> Result<Box<dyn Archive>, Error> {
         unimplemented_call()
-    }
-
-    async fn schedule_backups(&self, _: &Caller, _: BackupPlan, _: Secret) -> Result<(), Error> {
-        Ok(())
     }
 
     async fn check_network(&self) -> Result<NetworkCheck, Error> {
@@ -399,7 +396,7 @@ impl VolumeCalls for Daemon {
         &self,
         _caller: &Caller,
         _request: &RestoreRequest,
-    ) -> Result<Vec<Notice>, Error> {
+    ) -> Result<RollbackPlan, Error> {
         Err(Error::internal("this daemon keeps no snapshots of volumes"))
     }
 }

@@ -1,4 +1,4 @@
-//! `jaco backup import-state`: makes a non-member host the only member of the cluster in a backup.
+//! `jaco cluster import`: makes a non-member host the only member of the cluster in a backup.
 //! The daemon must be stopped. See `docs/operations/recovery.md`.
 
 use std::fs::File;

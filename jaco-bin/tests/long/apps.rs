@@ -228,6 +228,12 @@ fn django_is_undone_after_ten_failed_retries() {
 
 #[test]
 #[ignore = "run by `make test-apps`"]
+fn django_gets_deleted_rows_back() {
+    Team::form(bed("djangorows", 3)).run("django", "deleted_rows");
+}
+
+#[test]
+#[ignore = "run by `make test-apps`"]
 fn postfix_is_no_open_relay_and_dnsmasq_serves() {
     let bed = crate::support::builder("postfix", 3)
         .engine("28")

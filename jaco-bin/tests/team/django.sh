@@ -211,6 +211,39 @@ END
     echo "all $(wc -l <<<"$before") rows from before the migration are back"
 }
 
-upload() { get --form file=@nginx.conf https://shop.example.com/; }
+# Deleted rows return by the guide, while clients keep writing.
+deleted_rows() {
+    local before later saved_at
+    write_project
+    set_store
+    export JACO_COMMIT=1111111
+    jaco env set shop PASSWORD=production-password
+    jaco deploy
+
+    eventually prints stored upload
+    while sleep 0.2; do
+        upload --output /dev/null --write-out '%{http_code}\n' || true
+    done >~/statuses &
+    eventually prints ' t' sql shop 'SELECT count(*) >= 50 FROM gallery_upload'
+    before=$(rows)
+    jaco backup create shop
+    saved_at=$SECONDS
+
+    sleep 3
+    sql shop 'DELETE FROM gallery_upload WHERE id <= 40'
+    jaco backup create shop
+    later=$(rows)
+
+    eval "$(guide deleted-rows sh 1 |
+        sed "s|shop/db|shop/postgres|; s/orders/gallery_upload/; s/1h/$((SECONDS - saved_at - 1))s/")"
+    sleep 3
+    kill $!
+
+    [[ $(comm -23 <(sort -u <<<"$before"$'\n'"$later") <(rows)) == '' ]]
+    sort ~/statuses | uniq --count
+    prints '^200$' sort --unique ~/statuses
+}
+
+upload() { get --form file=@nginx.conf https://shop.example.com/ "$@"; }
 
 rows() { jaco exec shop/postgres -- psql -Atc 'SELECT id, file FROM gallery_upload' | sort; }

@@ -229,6 +229,10 @@ volume_backups() {
         prints saved inside db 'cat /data/rows'
     done
 
+    run_block volume-backups 'jaco cp' 's/--at 1h/--at now/'
+    shown saved
+    prints saved cat rows.txt
+
     # In the project's folder, a volume needs no deployment.
     jaco backup create db
     prints tested jaco backup ls db

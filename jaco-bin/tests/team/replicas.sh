@@ -183,7 +183,7 @@ each_lost_volume_needs_a_choice() {
     lose_volume jaco_mixed_data
 
     fails 'is missing on node-1' jaco start mixed --wait
-    jaco backup import mixed/data mixed.tar.gz
+    jaco volume import mixed/data mixed.tar.gz
     eventually fails 'mixed/app:/extra is missing on node-1' jaco doctor
     omits mixed-app docker ps
 

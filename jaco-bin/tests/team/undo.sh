@@ -45,8 +45,9 @@ main() {
     (cd / && prints '"converged": true' jaco env set shop LEVEL=debug --apply -o json)
     prints 'db://a .b "c"@db/.x debug set.second' \
         inside 'echo $URL $LEVEL $LATER; cat /run/secrets/token'
-    fails 'differs only in its variables' jaco rollback --previous --dry-run
-    prints 'secret /run/secrets/token of web goes back' jaco rollback --to 1 --dry-run
+    fails 'no kept release' jaco rollback --dry-run
+    fails --old-values jaco rollback --to 1 --dry-run
+    prints 'takes back.*KEY' jaco rollback --to 1 --old-values --dry-run
     omits variables jaco status shop
     prints unchanged jaco apply jaco.yaml
 
@@ -64,7 +65,7 @@ main() {
     omits shop-worker docker ps
     jaco restart shop/web --wait
     jaco scale shop/web=2 --wait
-    prints 'web:2.* -> .*web:1.*worker stays stopped' jaco rollback shop
+    prints 'web:2.* -> .*web:1.*keeps the stop of worker' jaco rollback shop
     prints '5 .served.' jaco history shop
 
     jaco delete shop --wait
@@ -98,16 +99,53 @@ END
     sed -i 's/port: 80/&, allow: [192.0.2.1]/' jaco.yaml
     sed -i s/old/new/ .env token
     echo new | jaco secret set key
+    sed -i 's/command: \[\]/command: [second]/' compose.yaml
     jaco apply jaco.yaml
 
-    fails 'accept-loss shop.example.com,token' jaco rollback --yes
-    fails 'accept-loss token' jaco rollback --accept-loss shop.example.com
-    fails 'accept-loss PASSWORD,key,shop.example.com,token' jaco backup restore shop --yes
-    prints '^new new new' inside "$values"
-    prints 192.0.2.1 jaco get deployment shop
+    local way
+    for way in rollback 'backup restore shop'; do
+        # shellcheck disable=SC2086 # The words of a command.
+        prints 'keeps .*the secret token, the variable PASSWORD, the access rules' jaco $way
+        prints '^new new new' inside "$values"
+        prints 192.0.2.1 jaco get deployment shop
+    done
 
-    jaco rollback --accept-loss shop.example.com,token
-    prints '^old old new' inside "$values"
-    jaco backup restore shop --accept-loss key
+    prints 'takes back' jaco backup restore shop --old-values
     prints '^old old old' inside "$values"
+    omits 192.0.2.1 jaco get deployment shop
+}
+
+# A backup is read next to production, and refreshes another deployment.
+open_backup() {
+    local saved reader container
+    local scrub='sed s/private-person/someone/ /copy/index.html >/data/index.html'
+    write_shop
+    guide previews yaml 1 >>jaco.yaml
+    echo "  data: {data: {scrub_from: /copy, scrub: '$scrub'}}" >>jaco.yaml
+    deploy_with_backup
+    sleep 1
+    saved=$(date --utc +%FT%TZ)
+    sleep 1
+    inside 'echo later >/data/index.html'
+    jaco backup create shop
+    container=$(inside hostname)
+
+    expect 3 private-person jaco exec shop/web --at "$saved" -- \
+        sh -c 'cat /data/index.html; rm /data/index.html; exit 3'
+    jaco cp shop/web:/data/index.html old.html --at "$saved"
+    prints private-person cat old.html
+    jaco backup export shop/data old.tar.gz --at "$saved"
+    prints private-person tar --extract --to-stdout --file old.tar.gz
+    prints "^later.$container$" inside 'cat /data/index.html; hostname'
+    eventually omits rehears docker volume ls
+
+    fails 'no .*backup' jaco exec shop/web --at 30d -- true
+    reader=$(jaco token issue reader --role read --all)
+    fails permission_denied as "$reader" exec shop/web --at "$saved" -- true
+
+    echo 'deployment: staging' >staging.yaml
+    jaco apply staging.yaml
+    jaco backup restore shop --into staging --at "$saved"
+    prints '^orders of someone$' jaco exec staging/web -- cat /data/index.html
+    prints '^later$' inside 'cat /data/index.html'
 }

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use clap::builder::{NonEmptyStringValueParser, Resettable};
 use clap::{Arg, Args, Subcommand};
 
-use super::store::{BucketArgs, StoreAccessArgs, VolumeStoreArgs};
+use super::store::{StoreAccessArgs, VolumeStoreArgs};
 use super::values::seconds;
-use super::volume::{CreateBackupArgs, ExportVolumeArgs, RestoreRisks, VolumeName};
+use super::volume::BackupChoice;
+use super::volume::{CreateBackupArgs, ExportVolumeArgs, RestoreRisks};
 use super::waiting::WaitArgs;
 
 #[derive(Debug, Args)]
@@ -17,7 +18,7 @@ use super::waiting::WaitArgs;
     override_usage = "jaco backup <COMMAND>"
 )]
 pub(crate) struct BackupArgs {
-    /// Same as `jaco backup export-state`, but replaces an existing file
+    /// Same as `jaco cluster export`, but replaces an existing file
     #[arg(long, value_name = "FILE", required = true, hide = true)]
     pub(crate) output: Option<PathBuf>,
     #[command(subcommand)]
@@ -43,27 +44,8 @@ pub(crate) enum BackupCommand {
     /// Bring every deployment back from a store into a new cluster, with its data and images
     #[command(mut_arg("destination", |store| store.required(true)))]
     RestoreCluster(RestoreArgs),
-    /// Save a volume to a compressed tar archive
+    /// Save a volume, or one of its backups, to a compressed tar archive
     Export(ExportVolumeArgs),
-    /// Restore such an archive into a new or empty volume
-    Import {
-        #[command(flatten)]
-        volume: VolumeName,
-        /// Tar archive, or - for standard input
-        file: PathBuf,
-        /// File with the state key that encrypted the archive, if it differs from the current key
-        #[arg(long, value_name = "FILE")]
-        state_key: Option<PathBuf>,
-    },
-    /// Save the cluster state to a file: deployments, secrets, certificates and tokens
-    ExportState {
-        /// New file, encrypted with the state key, or - for standard output
-        file: PathBuf,
-    },
-    /// Restore such a file, with this stopped host as the first member
-    ImportState(ImportStateArgs),
-    /// Export the cluster state regularly; for volumes, set `backup:` in jaco.yaml instead
-    Schedule(BackupScheduleArgs),
 }
 
 fn deployment_or_store(argument: Arg) -> Arg {
@@ -78,58 +60,28 @@ pub(crate) struct RestoreBackupArgs {
     /// <deployment>/<volume>, <volume> next to jaco.yaml, or <deployment> for all of it
     #[arg(value_name = "VOLUME")]
     pub(crate) target: String,
-    /// Backup of a volume: an ID from `jaco backup list` (default: the newest)
-    #[arg(long, value_name = "ID", conflicts_with = "at")]
+    #[command(flatten)]
+    pub(crate) backup: BackupChoice,
+    /// Give the data to this deployment instead, scrubbed by the rules of `previews.data`
+    #[arg(long, value_name = "DEPLOYMENT", conflicts_with_all = ["node", "old_values"])]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
-    pub(crate) snapshot: Option<String>,
-    /// Use the newest backup from this time or earlier, such as "yesterday 14:30"
-    #[arg(long, value_name = "TIME", value_parser = NonEmptyStringValueParser::new())]
-    pub(crate) at: Option<String>,
+    pub(crate) into: Option<String>,
     /// Node that gets the volume
     #[arg(long)]
     pub(crate) node: Option<String>,
     #[command(flatten)]
     pub(crate) risks: RestoreRisks,
-    /// Let this route open, or this secret or variable go back; the error lists the names
-    #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    pub(crate) accept_loss: Vec<String>,
+    /// For a deployment: also take its old secrets, variables, access rules and backup settings
+    #[arg(long)]
+    pub(crate) old_values: bool,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
     /// Do not ask for confirmation on a terminal
     #[arg(short, long)]
     pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) waiting: WaitArgs,
-}
-
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub(crate) struct BackupScheduleArgs {
-    /// Directory where each node stores its backups, or s3://<bucket>/<folder> for a single copy in
-    /// an S3-compatible store (default: show the schedule)
-    pub(crate) destination: Option<String>,
-    /// Interval between backups, such as 12h or 7d (default: unchanged, or 24h)
-    #[arg(long, value_name = "TIME", value_parser = seconds, requires = "destination")]
-    pub(crate) every: Option<u64>,
-    /// Cron expression in UTC to use instead of an interval, such as "30 3 * * *"
-    #[arg(
-        long,
-        value_name = "CRON",
-        conflicts_with = "every",
-        requires = "destination"
-    )]
-    pub(crate) cron: Option<String>,
-    /// Number of backups to keep on each node or in the store (default: unchanged, or 7)
-    #[arg(long, value_name = "NUMBER", requires = "destination")]
-    pub(crate) keep: Option<u32>,
-    #[command(flatten)]
-    pub(crate) bucket: BucketArgs,
-    #[command(subcommand)]
-    pub(crate) command: Option<BackupScheduleCommand>,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum BackupScheduleCommand {
-    /// Remove the backup schedule; existing backups are kept
-    Remove,
 }
 
 #[derive(Debug, Args)]
@@ -158,7 +110,7 @@ pub(crate) struct RestoreArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportStateArgs {
-    /// File from `jaco backup export-state` or `jaco backup schedule`
+    /// File from `jaco cluster export`
     pub(crate) file: PathBuf,
     /// Copy of the cluster's state key (default: the daemon's key, /etc/jaco/state.key)
     #[arg(long, value_name = "FILE")]

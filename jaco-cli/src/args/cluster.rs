@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
+use super::backup::ImportStateArgs;
 use super::up::{Down, Up};
 use super::upgrade::{ClusterUpgrade, MigrateCommand, SelfUpgrade};
 use super::values::{LabelChange, label_change, seconds};
@@ -32,6 +33,13 @@ pub(crate) enum ClusterCommand {
     /// Migrate from the Go version of JACO
     #[command(subcommand)]
     FromGo(MigrateCommand),
+    /// Save the cluster state to a file: deployments, secrets, certificates and tokens
+    Export {
+        /// New file, encrypted with the state key, or - for standard output
+        file: PathBuf,
+    },
+    /// Restore such a file, with this stopped host as the first member
+    Import(ImportStateArgs),
     /// Replace the key that encrypts the cluster state on every node
     RotateKey,
     /// Replace the CA that signs the nodes' certificates

@@ -3,6 +3,7 @@
 use clap::{Arg, Args};
 
 use super::values::{implied, ports, variable};
+use super::volume::BackupChoice;
 use super::waiting::WaitArgs;
 
 #[derive(Debug, Args)]
@@ -16,8 +17,10 @@ pub(crate) struct Exec {
     /// Set a variable, or pass one on from this shell; can be repeated; needs `env` in the image
     #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
     pub(crate) env: Vec<String>,
-    /// Command and its arguments
-    #[arg(required = true, trailing_var_arg = true)]
+    #[command(flatten)]
+    pub(crate) backup: BackupChoice,
+    /// Command and its arguments (default with a backup, which runs in a private copy: sh)
+    #[arg(required_unless_present_any = ["snapshot", "at"], trailing_var_arg = true)]
     pub(crate) command: Vec<String>,
 }
 
@@ -64,6 +67,8 @@ pub(crate) struct CopyArgs {
     /// User to read or write the files as
     #[arg(short, long)]
     pub(crate) user: Option<String>,
+    #[command(flatten)]
+    pub(crate) backup: BackupChoice,
 }
 
 fn implied_stdin() -> Arg {

@@ -30,8 +30,7 @@ use values::{scaling, seconds};
 
 pub(crate) use api::{ApiCommand, ConsoleArgs, ExposeArgs};
 pub(crate) use backup::{
-    BackupArgs, BackupCommand, BackupScheduleArgs, BackupScheduleCommand, ImportStateArgs,
-    RestoreArgs, RestoreBackupArgs,
+    BackupArgs, BackupCommand, ImportStateArgs, RestoreArgs, RestoreBackupArgs,
 };
 pub(crate) use cluster::{ClusterCommand, NodeCommand};
 pub(crate) use dns::DnsCommand;
@@ -48,7 +47,9 @@ pub(crate) use store::{BucketArgs, StoreAccessArgs, VolumeStoreArgs};
 pub(crate) use up::{Down, Up};
 pub(crate) use upgrade::{ClusterUpgrade, MigrateCommand, SelfUpgrade};
 pub(crate) use values::{LabelChange, Scaling, domain};
-pub(crate) use volume::{CreateBackupArgs, ExportVolumeArgs, VolumeCommand, VolumeName};
+pub(crate) use volume::{
+    BackupChoice, CreateBackupArgs, ExportVolumeArgs, VolumeCommand, VolumeName,
+};
 pub(crate) use waiting::WaitArgs;
 
 /// JACO runs compose files on a cluster of Docker hosts.
@@ -147,7 +148,7 @@ pub(crate) enum CliCommand {
     Volume(VolumeCommand),
     /// Back up and restore volumes, deployments and the cluster
     Backup(BackupArgs),
-    /// Same as `jaco backup import-state`
+    /// Same as `jaco cluster import`
     #[command(hide = true)]
     #[command(mut_arg("file", |file| file.long("input")))]
     Restore(ImportStateArgs),

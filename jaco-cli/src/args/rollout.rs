@@ -14,7 +14,7 @@ pub(crate) struct RollbackArgs {
     /// go further back (the default)
     #[arg(long, conflicts_with_all = ["to", "data"])]
     previous: bool,
-    /// Show the target and the changes, and change nothing
+    /// Show the plan, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Revision to restore with its numbers of replicas (default with --data: the latest whose
@@ -26,7 +26,10 @@ pub(crate) struct RollbackArgs {
     pub(crate) data: bool,
     #[command(flatten)]
     pub(crate) risks: RestoreRisks,
-    /// Let this route open, or this secret go back; the error lists the names
+    /// Also take the old secrets, variables, access rules, backup settings and database images
+    #[arg(long)]
+    pub(crate) old_values: bool,
+    /// Let this service leave its data behind; the error lists the names
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) accept_loss: Vec<String>,
     /// Do not ask for confirmation on a terminal

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use jaco_client::project;
 
@@ -64,12 +65,15 @@ pub(crate) enum VolumeCommand {
         #[arg(value_name = "VOLUME", value_parser = named)]
         name: (String, String),
     },
-    /// Copy a local directory into a new or empty volume
+    /// Copy a local directory, or an archive of `jaco backup export`, into a new or empty volume
     Import {
         #[command(flatten)]
         volume: VolumeName,
-        /// Directory to copy
-        directory: PathBuf,
+        /// Directory, tar archive, or - for an archive on standard input
+        path: PathBuf,
+        /// File with the state key that encrypted the archive, if it differs from the current key
+        #[arg(long, value_name = "FILE")]
+        state_key: Option<PathBuf>,
     },
     /// Delete a volume and its data
     Remove {
@@ -98,8 +102,10 @@ pub(crate) struct ExportVolumeArgs {
     pub(crate) volume: VolumeName,
     /// File to write, or - for standard output
     pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) backup: BackupChoice,
     /// Read the files while they change, without a snapshot or a pause
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["snapshot", "at"])]
     pub(crate) live: bool,
     /// Encrypt the archive with the cluster's state key
     #[arg(long)]
@@ -139,5 +145,23 @@ fn named(text: &str) -> Result<(String, String), InvalidArgument> {
             Ok((String::new(), text.to_owned()))
         }
         _ => Err(InvalidArgument::Volume(text.to_owned())),
+    }
+}
+
+/// The backup that a command reads.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct BackupChoice {
+    /// Use the backup with this ID from `jaco backup list`, or `latest`
+    #[arg(long, value_name = "ID", conflicts_with = "at")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) snapshot: Option<String>,
+    /// Use the newest backup from this time or earlier, such as 1h or "yesterday 14:30"
+    #[arg(long, value_name = "TIME", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) at: Option<String>,
+}
+
+impl BackupChoice {
+    pub(crate) fn is_given(&self) -> bool {
+        self.snapshot.is_some() || self.at.is_some()
     }
 }

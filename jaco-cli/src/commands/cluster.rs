@@ -28,6 +28,8 @@ pub(crate) async fn run(context: &Context, command: ClusterCommand) -> Result<()
         ClusterCommand::KeepUsage { setting } => keep_history(context, &setting).await,
         ClusterCommand::Leave { yes } => leave(context, yes).await,
         ClusterCommand::RotateCa => rotate::run(context, RotatedKey::Ca).await,
+        ClusterCommand::Export { file } => super::backup::export_to_new_file(context, &file).await,
+        ClusterCommand::Import(args) => super::backup::import_state(context, &args).await,
         ClusterCommand::RotateKey => rotate::run(context, RotatedKey::StateKey).await,
         #[cfg(target_os = "linux")]
         ClusterCommand::SelfUpgrade(args) => super::self_upgrade::run(context, &args).await,

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::opened_backup::with_copy;
 use async_trait::async_trait;
 use futures::StreamExt;
 use jaco_client::messages;
@@ -73,10 +74,17 @@ pub(crate) async fn run(context: &Context, args: &CopyArgs) -> Result<(), Failur
 
     let copied = match (remote(&args.source), remote(&args.destination)) {
         (Some((target, path)), None) => {
-            container(target::container(context, target).await?)
-                .download(path, Path::new(&args.destination))
-                .await
+            let target = target::container(context, target).await?;
+            let destination = Path::new(&args.destination);
+            let download = async |target| container(target).download(path, destination).await;
+
+            if args.backup.is_given() {
+                with_copy(context, &target, &args.backup, download).await
+            } else {
+                download(target).await
+            }
         }
+        (None, Some(_)) if args.backup.is_given() => Err(invalid("a backup can only be read")),
         (None, Some((target, path))) => {
             let replicas = replicas(context, target).await?;
             upload(replicas.into_iter().map(container), &args.source, path).await

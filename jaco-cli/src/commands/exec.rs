@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::Path;
 
+use super::opened_backup::with_copy;
 use async_trait::async_trait;
 use crossterm::terminal;
 use futures::StreamExt;
@@ -45,14 +46,27 @@ impl Drop for RawMode {
     }
 }
 
-pub(crate) async fn exec(context: &Context, args: Exec) -> Result<(), Failure> {
-    let start = messages::ExecStart {
-        target: target::container(context, &args.target).await?,
-        command: with_variables(args.env, args.command),
-        user: args.user.unwrap_or_default(),
-        ..messages::ExecStart::default()
+pub(crate) async fn exec(context: &Context, mut args: Exec) -> Result<(), Failure> {
+    let target = target::container(context, &args.target).await?;
+    if args.command.is_empty() {
+        args.command.push("sh".to_owned());
+    }
+
+    let run = async |target| {
+        let start = messages::ExecStart {
+            target,
+            command: with_variables(args.env, args.command),
+            user: args.user.unwrap_or_default(),
+            ..messages::ExecStart::default()
+        };
+        attach(context, start).await
     };
-    attach(context, start).await
+
+    if args.backup.is_given() {
+        with_copy(context, &target, &args.backup, run).await
+    } else {
+        run(target).await
+    }
 }
 
 pub(crate) async fn run(context: &Context, args: RunArgs) -> Result<(), Failure> {

@@ -43,6 +43,7 @@ pub(crate) mod node;
 pub(crate) mod notify;
 #[cfg(target_os = "linux")]
 pub(crate) mod offline;
+mod opened_backup;
 pub(crate) mod plan;
 mod plan_markdown;
 pub(crate) mod preview;

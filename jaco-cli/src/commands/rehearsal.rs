@@ -29,28 +29,39 @@ pub(super) struct RehearsedUpdate<'a> {
 impl RehearsedUpdate<'_> {
     pub(super) async fn run(&self, context: &Context) -> Result<RehearsalReport, Failure> {
         let client = client(&context.global)?;
-        let name = self
-            .parent
-            .preview(&format!("{REHEARSAL_PREFIX}{:.6}", SystemIds.secret()));
-
+        let name = new_name(self.parent);
         let copy = RemoteCopy {
             update: self,
             context,
             client: &client,
             name: &name,
         };
-        let report = tokio::select! {
-            report = rehearse(&copy) => report,
-            () = cancellation() => Err(Failure::NotConverged("interrupted".to_owned())),
-        };
-
-        if with_retries(|| client.delete(named(&name))).await.is_err() && report.is_ok() {
-            context.printer.notice(&Notice::RehearsalRemains {
-                name: name.to_string(),
-            });
-        }
-        report
+        removing_afterwards(context, &client, &name, rehearse(&copy)).await
     }
+}
+
+/// Returns an unused name for a temporary copy of a deployment.
+pub(super) fn new_name(parent: &DeploymentName) -> DeploymentName {
+    parent.preview(&format!("{REHEARSAL_PREFIX}{:.6}", SystemIds.secret()))
+}
+
+/// Awaits the work on a temporary copy, and removes the copy even if that fails or is interrupted.
+pub(super) async fn removing_afterwards<T>(
+    context: &Context,
+    client: &Client,
+    name: &DeploymentName,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let outcome = tokio::select! {
+        outcome = work => outcome,
+        () = cancellation() => Err(Failure::NotConverged("interrupted".to_owned())),
+    };
+
+    if with_retries(|| client.delete(named(name))).await.is_err() && outcome.is_ok() {
+        let name = name.to_string();
+        context.printer.notice(&Notice::RehearsalRemains { name });
+    }
+    outcome
 }
 
 struct RemoteCopy<'a> {

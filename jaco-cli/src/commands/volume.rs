@@ -65,9 +65,16 @@ pub(crate) async fn run(context: &Context, mut command: VolumeCommand) -> Result
             waiting,
         } => adopt(context, &volume, yes, waiting).await,
         VolumeCommand::Forget { name } => forget(context, &VolumeName { name, node: None }).await,
-        VolumeCommand::Import { volume, directory } => {
+        VolumeCommand::Import {
+            volume,
+            path,
+            state_key,
+        } if !path.is_dir() || state_key.is_some() => {
+            import_archive(context, &volume, &path, state_key.as_deref()).await
+        }
+        VolumeCommand::Import { volume, path, .. } => {
             let upcoming = import::upcoming_key(context, &volume).await?;
-            let archive = import::archive(context, &volume, &directory).await?;
+            let archive = import::archive(context, &volume, &path).await?;
             let Some(key) = upcoming else {
                 return fill(context, &volume, archive).await;
             };
@@ -184,6 +191,8 @@ pub(super) async fn export(context: &Context, mut args: ExportVolumeArgs) -> Res
     let request = messages::VolumeRequest {
         live: args.live,
         sealed: args.sealed,
+        snapshot: args.backup.snapshot.clone().unwrap_or_default(),
+        at: copies::time_argument(args.backup.at.as_deref())?,
         ..request(volume)
     };
 
@@ -225,22 +234,21 @@ pub(super) async fn export(context: &Context, mut args: ExportVolumeArgs) -> Res
     context.printer.document(&saved, |_| line)
 }
 
-pub(super) async fn import_archive(
+async fn import_archive(
     context: &Context,
-    mut volume: VolumeName,
+    volume: &VolumeName,
     file: &Path,
     state_key: Option<&Path>,
 ) -> Result<(), Failure> {
-    complete_deployment(context, &mut volume.name.0).await?;
     let archive = archive::read(file)?;
     let Some(state_key) = state_key else {
-        return fill(context, &volume, archive).await;
+        return fill(context, volume, archive).await;
     };
 
     // Decrypt here, since the cluster might not have this key.
     let keys = read_state_keys(state_key)?;
     let (archive, check_decryption) = context.ports.open_archive(&keys, archive);
-    let filled = fill(context, &volume, archive).await;
+    let filled = fill(context, volume, archive).await;
     check_decryption()?;
     filled
 }

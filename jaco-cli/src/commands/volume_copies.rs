@@ -13,7 +13,7 @@ use jaco_core::time::{Timestamp, format_duration};
 use jaco_core::volumes::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
 use tokio::time::Instant;
 
-use super::confirm::{confirm, is_asking, require_consent};
+use super::confirm::{confirm, require_consent};
 use super::target::{list_filter, time, time_field, volumes};
 use super::waiting::{self, for_deployment};
 use crate::args::{CreateBackupArgs, WaitArgs};
@@ -144,6 +144,9 @@ fn progress(transfer: &TransferRow) -> String {
     let stage = match (&transfer.error, transfer.stage) {
         (Some(error), _) => return format!("{} is failing: {error}", transfer.kind.as_str()),
         (None, _) if let Some(work) = &transfer.awaits => &format!("waiting for {work} to end"),
+        (None, TransferStage::Sending) if transfer.kind == TransferKind::Restore => {
+            "scrubbing the backup"
+        }
         (None, TransferStage::Sending) => "copying while the service runs",
         (None, TransferStage::Loading) => "unpacking and verifying while the service runs",
         (None, TransferStage::Stopping) => "stopping the service and saving its last changes",
@@ -333,7 +336,11 @@ pub(super) fn arrival(row: &CopyRow) -> String {
 }
 
 /// Waits for the transfers in `status`, and then for the services that use their volumes.
-async fn finish(context: &Context, status: CopyStatus, waiting: WaitArgs) -> Result<(), Failure> {
+pub(super) async fn finish(
+    context: &Context,
+    status: CopyStatus,
+    waiting: WaitArgs,
+) -> Result<(), Failure> {
     let status = transferred(context, status, waiting.is_declined()).await?;
 
     report(context, &status, arrival)?;
@@ -345,10 +352,29 @@ async fn await_services(
     status: &CopyStatus,
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
-    match status.volumes.first() {
-        Some(row) => for_deployment(context, row.deployment.as_str(), waiting).await,
-        None => Ok(()),
-    }
+    let Some(first) = status.volumes.first().filter(|_| !waiting.is_declined()) else {
+        return Ok(());
+    };
+    let deployment = first.deployment.as_str();
+
+    // While another volume is on a lost node, the deployment as a whole cannot converge.
+    let lost_nodes = waiting::read(context, deployment).await?.unreachable_nodes;
+    let volumes = read(context, deployment, true).await?.volumes;
+    let Some(lost) = volumes.iter().find(|row| {
+        row.node
+            .as_ref()
+            .is_some_and(|node| lost_nodes.contains(node))
+    }) else {
+        return for_deployment(context, deployment, waiting).await;
+    };
+
+    let name = lost.name();
+    context.printer.note(&format!(
+        "{name} is still on a lost node; see `jaco doctor`."
+    ));
+
+    let services = status.volumes.iter().flat_map(|row| &row.services);
+    waiting::for_services(context, deployment, &services.collect::<Vec<_>>(), waiting).await
 }
 
 pub(super) async fn move_volume(
@@ -392,43 +418,6 @@ pub(super) async fn promote(
     }
     let client = client(&context.global)?;
     let status = with_retries(|| client.promote_volume(request.clone())).await?;
-    finish(context, status, waiting).await
-}
-
-/// Restores a volume, or a whole deployment if the request names none.
-pub(super) async fn restore(
-    context: &Context,
-    request: messages::SnapshotRequest,
-    yes: bool,
-    waiting: WaitArgs,
-) -> Result<(), Failure> {
-    let client = client(&context.global)?;
-    let is_whole = request.volume.is_empty();
-    let name = format!("{}/{}", request.deployment, request.volume);
-    let fate = if request.no_save {
-        "is not saved"
-    } else {
-        "is saved first"
-    };
-    let mut consequence = format!(
-        "This replaces {} with a backup, and stops its services meanwhile. The current data \
-         {fate}.",
-        name.trim_end_matches('/')
-    );
-
-    // The restore itself reports any error.
-    if is_asking(yes)
-        && let Ok(preview) = client.preview_restore(request.clone()).await
-    {
-        consequence.extend(preview.notices.iter().map(|notice| format!("\n- {notice}")));
-    }
-    confirm(context, &consequence, yes)?;
-
-    let status = if is_whole {
-        with_retries(|| client.restore_deployment(request.clone())).await?
-    } else {
-        with_retries(|| client.restore_snapshot(request.clone())).await?
-    };
     finish(context, status, waiting).await
 }
 

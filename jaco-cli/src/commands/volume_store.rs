@@ -77,7 +77,7 @@ pub(super) fn store_request(
     context: &Context,
     destination: String,
     bucket: BucketArgs,
-) -> Result<messages::ScheduleBackupsRequest, Failure> {
+) -> Result<messages::StoreAddress, Failure> {
     if let Some(warning) = bucket.endpoint.as_deref().and_then(cleartext_warning) {
         context.printer.notice(&warning);
     }
@@ -87,14 +87,13 @@ pub(super) fn store_request(
     } else {
         String::new()
     };
-    Ok(messages::ScheduleBackupsRequest {
+    Ok(messages::StoreAddress {
         secret_key: secret_key.trim().to_owned(),
         access_key: bucket.access_key.unwrap_or_default(),
         region: bucket.region,
         virtual_host: bucket.virtual_host || bucket.endpoint.is_none(),
         endpoint: bucket.endpoint.unwrap_or_default(),
         destination,
-        ..Default::default()
     })
 }
 

@@ -7,6 +7,7 @@ use jaco_core::cluster::deployment::ReplicaState;
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::error::ErrorCode;
 use jaco_core::id::ReplicaId;
+use jaco_core::id::ServiceName;
 use jaco_core::status::overview::{Status, StatusReport};
 use jaco_core::status::verdict::{ChangeState, ConditionKind, unreached_reason};
 use tokio::time::{sleep, timeout};
@@ -92,6 +93,36 @@ pub(super) async fn for_deployment(
         require_converged(context, &current, args.timeout).await?;
     }
     Ok(())
+}
+
+/// Waits until the replicas of some services are ready, whatever state the others are in.
+pub(super) async fn for_services(
+    context: &Context,
+    deployment: &str,
+    services: &[&ServiceName],
+    args: WaitArgs,
+) -> Result<(), Failure> {
+    let is_behind = |report: StatusReport| {
+        let mut conditions = report
+            .verdicts
+            .into_iter()
+            .flat_map(|verdict| verdict.conditions);
+        conditions.any(|condition| {
+            condition.is_obstacle()
+                && services
+                    .iter()
+                    .any(|name| condition.service.as_ref() == Some(name))
+        })
+    };
+
+    let poll = async {
+        while is_behind(read(context, deployment).await?) {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    };
+    let pending = format!("the services on this data do not run; see `jaco status {deployment}`");
+    within(args, &pending, poll).await
 }
 
 /// Waits until a deployment and its containers are gone.

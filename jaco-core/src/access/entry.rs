@@ -1,7 +1,6 @@
 //! Authorization of commands: the right that each requires, and its author's rights.
 
 use super::{Author, Rights, Role, console_logins, denied};
-use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::{Command, Proposal};
 use crate::cluster::sources::SourceAction;
 use crate::cluster::state::ClusterState;
@@ -48,8 +47,7 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::Published { node, .. }
         | Command::Observe { node, .. }
         | Command::LoginFailed { node, .. }
-        | Command::ReportOfNode(node, _)
-        | Command::Backups(BackupStep::Done { node, .. }) => EntryRequirement::Own(node),
+        | Command::ReportOfNode(node, _) => EntryRequirement::Own(node),
         Command::VolumeCopies(step) => match step {
             CopyStep::SetStore(_) => EntryRequirement::Role(Role::Admin, None),
             CopyStep::Request { deployment, .. }
@@ -87,7 +85,6 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::NodeRemove { .. }
         | Command::BackupBegun
         | Command::BackupTaken
-        | Command::Backups(BackupStep::Set(_) | BackupStep::End)
         | Command::RotateKeys { .. }
         | Command::TokenIssue { .. }
         | Command::RegistryLogin { .. }
@@ -109,8 +106,12 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::CertificateRenew { .. } => EntryRequirement::Role(Role::Admin, None),
         Command::TokenRevoke { name, .. } => EntryRequirement::Named(name),
         Command::Apply { spec, .. } => deploy(&spec.name),
+        // The files of a backup may have any secret and any access that its deployment once had.
+        Command::GoBack(order) if order.saved_release().is_some() => {
+            EntryRequirement::Role(Role::Admin, None)
+        }
+        Command::GoBack(order) => deploy(&order.deployment),
         Command::Delete { deployment }
-        | Command::Rollback { deployment, .. }
         | Command::Scale { deployment, .. }
         | Command::Restart { deployment, .. }
         | Command::Maintenance { deployment, .. }
@@ -118,7 +119,6 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::SteerSource(deployment, _)
         | Command::ScaleTogether(deployment, _)
         | Command::ApproveCommit(deployment, _)
-        | Command::Undelete(deployment)
         | Command::ForgetHostData(deployment, _)
         | Command::ShowSecrets { deployment } => deploy(deployment),
         Command::Volume { id, .. } | Command::VolumeHeld { id, .. } | Command::AdoptVolume(id) => {

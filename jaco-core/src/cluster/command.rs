@@ -11,7 +11,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::addresses::Pool;
-use super::backup::schedule::BackupStep;
 use super::certs::{AccountKey, CertStep, ImportedCertificate};
 use super::commit_log::CommitReport;
 use super::console_logins::{ConsoleSession, LoginProof};
@@ -20,7 +19,6 @@ use super::exposure::ApiExposure;
 use super::failed_run::LastLine;
 use super::image_updates::TagCommand;
 use super::incidents::{NotifiedState, ReceiverKind, Topic};
-use super::kept_variables::RollbackTarget;
 use super::key_records::KeyStep;
 use super::mesh_pool::MeshPool;
 use super::node::{NodeCondition, NodeReport};
@@ -42,6 +40,7 @@ use super::usage::MeasuredUsage;
 use super::variables::VariablesBasis;
 use super::volume_copies::CopyStep;
 use super::volumes::{VolumeAccess, VolumeId};
+use super::way_back::RollbackOrder;
 use crate::id::{
     ClusterId, DeploymentName, Domain, Identity, NodeName, ReceiverName, ReplicaId, ServiceName,
 };
@@ -130,8 +129,7 @@ pub enum Command {
     BackupBegun,
     /// Records that a backup was downloaded completely.
     BackupTaken,
-    /// Changes the backup schedule or records the result of a backup.
-    Backups(BackupStep),
+
     /// Requests rotation of the cluster's keys.
     RotateKeys { ca: bool, state_key: bool },
     /// Performs one step of a key rotation.
@@ -246,11 +244,8 @@ pub enum Command {
     },
     /// Stops all replicas of a deployment and removes it.
     Delete { deployment: DeploymentName },
-    /// Restores an earlier revision as a new one. `to` defaults to the previous revision.
-    Rollback {
-        deployment: DeploymentName,
-        to: Option<u64>,
-    },
+    /// Returns to an earlier release, to earlier data, or to both.
+    GoBack(Box<RollbackOrder>),
     /// Creates a revision with a different replica count.
     Scale {
         deployment: DeploymentName,
@@ -327,7 +322,7 @@ pub enum Command {
     AdoptVolume(VolumeId),
     /// Drops the recorded nodes of a path of the host, or of an external volume.
     ForgetHostData(DeploymentName, String),
-    /// Promotes, aborts or undoes an update.
+    /// Promotes or aborts an update.
     SteerUpdate(DeploymentName, UpdateAction),
     /// Records which canaries of a revision get more errors than their old version, and which have
     /// had none of its requests yet.
@@ -341,8 +336,7 @@ pub enum Command {
     FollowTags(DeploymentName, TagCommand),
     /// Scales several services in this order, or none of them.
     ScaleTogether(DeploymentName, Vec<(ServiceName, u32)>),
-    /// Brings a deleted deployment back.
-    Undelete(DeploymentName),
+
     /// Replaces the variables of a deployment by a blob, unless they have changed since `basis`.
     SetVariables {
         basis: VariablesBasis,
@@ -413,14 +407,12 @@ pub enum Command {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ApplyOrigin {
-    /// A client has sent them, or a backup had them.
+    /// A client has sent them.
     Files,
     /// A client has sent them, and the update waits for no snapshot.
     UnsavedFiles,
     Preview(PreviewOpening),
     Source(SourceApply),
-    /// They are those of an earlier revision, with the current variables.
-    Rollback(RollbackTarget),
 }
 
 /// An API call that exceeded the rights of a valid token.
@@ -441,6 +433,11 @@ impl Command {
             spec: Arc::new(spec),
             origin: ApplyOrigin::Files,
         }
+    }
+
+    /// Returns the command that carries out an order to go back.
+    pub fn go_back(order: RollbackOrder) -> Self {
+        Self::GoBack(Box::new(order))
     }
 
     /// Returns the command without its [`Command::Once`] wrapper.

@@ -129,25 +129,26 @@ pub fn bind(
     Ok(Arc::new(bound))
 }
 
+/// Returns the kind, the name and the hash of each cluster secret and config of a spec.
+pub(crate) fn versions(spec: &DeploymentSpec) -> impl Iterator<Item = (FileKind, &str, &String)> {
+    let services = spec.services.values();
+    let trees = services.flat_map(|service| file_trees(&service.container));
+    let mounted = trees.flat_map(|tree| {
+        let files = tree.files.iter();
+        files.filter_map(|file| Some((tree.kind, file.shared.as_deref()?, &file.content)))
+    });
+
+    let logins = spec.routes.iter().flat_map(|route| &route.rules.basic_auth);
+    mounted.chain(logins.map(|auth| (FileKind::Secret, auth.secret.as_str(), &auth.content)))
+}
+
 /// Binds the newest version of each secret that still exists. Configs keep their versions.
 pub(crate) fn bind_secrets(
     files: &ClusterFiles,
     spec: &Arc<DeploymentSpec>,
 ) -> Arc<DeploymentSpec> {
-    let trees = spec
-        .services
-        .values()
-        .flat_map(|service| file_trees(&service.container));
-    let mounted = trees.flat_map(|tree| {
-        tree.files
-            .iter()
-            .filter_map(|file| Some((tree.kind, file.shared.as_deref()?, &file.content)))
-    });
-    let logins = spec.routes.iter().flat_map(|route| &route.rules.basic_auth);
-    let logins = logins.map(|auth| (FileKind::Secret, auth.secret.as_str(), &auth.content));
-
     let mut chosen = files.clone();
-    for (kind, name, hash) in mounted.chain(logins) {
+    for (kind, name, hash) in versions(spec) {
         let key = key(kind, name);
         if kind == FileKind::Secret && files.contains_key(&key) {
             continue;

@@ -99,8 +99,7 @@ pub enum SealedRecord {
     Registry(RegistryName),
     /// The address of a notification receiver.
     Receiver(ReceiverName),
-    /// The secret key of the backup bucket.
-    BackupStore,
+
     /// The private key of a pending certificate order.
     Order(Domain),
     /// The private key of a served certificate.

@@ -45,7 +45,7 @@ pub(crate) mod image_updates;
 pub mod images;
 pub mod incidents;
 pub mod invariants;
-pub(crate) mod kept_variables;
+
 pub(crate) mod key_records;
 pub(crate) mod lineage;
 pub mod mail;
@@ -80,6 +80,7 @@ pub mod usage;
 pub mod variables;
 pub mod volume_copies;
 pub mod volumes;
+pub mod way_back;
 
 pub use command::{Applied, Command, Outcome, Proposal};
 pub use state::ClusterState;

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::deployment::{Deployment, Revision};
 use super::releases::{ServiceSize, ServiceSizes, resize};
+use crate::id::ServiceName;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
+use serde::{Deserialize, Serialize};
 
 /// The spec of a release with operations laid over it.
 pub(crate) struct ResizedSpec {
@@ -13,9 +15,10 @@ pub(crate) struct ResizedSpec {
 }
 
 /// The part of an earlier revision that a rollback restores.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum RollbackScope {
-    /// All of it, with the scales and stops that it had.
+    /// All of it, with its numbers of replicas. The current stops stay.
     Revision,
     /// Its release. The current scales and stops stay.
     Release,
@@ -85,9 +88,22 @@ impl ResizedSpec {
 
     /// Adds the current scales and stops that `is_kept` accepts, where this spec allows them.
     pub(crate) fn with_sizes_of(
-        mut self,
+        self,
         deployment: &Deployment,
         is_kept: impl Fn(&ServiceSpec, ServiceSize) -> bool,
+    ) -> Self {
+        self.with_sizes(deployment, |_, own, size| is_kept(own, size))
+    }
+
+    /// Adds the current stops, and no scale.
+    pub(crate) fn with_stops_of(self, deployment: &Deployment) -> Self {
+        self.with_sizes(deployment, |name, _, _| deployment.is_stopped(name))
+    }
+
+    fn with_sizes(
+        mut self,
+        deployment: &Deployment,
+        is_kept: impl Fn(&ServiceName, &ServiceSpec, ServiceSize) -> bool,
     ) -> Self {
         if deployment.is_all_stopped() {
             self.stop_added_services(deployment.spec());
@@ -112,7 +128,7 @@ impl ResizedSpec {
                 !own.is_declared_global() && !own.is_triggered()
             };
 
-            if is_scalable && !adds_writers && is_kept(own, size) {
+            if is_scalable && !adds_writers && is_kept(&name, own, size) {
                 let declared = self
                     .sizes
                     .get(&name)

@@ -19,6 +19,8 @@ pub enum RevisionCause {
     Rollback(u64),
     /// A deleted deployment came back with this revision.
     Undelete(u64),
+    /// The release of a backup was restored.
+    Restore,
     Scale {
         service: ServiceName,
         replicas: u32,
@@ -41,7 +43,7 @@ impl RevisionCause {
         match self {
             Self::Apply | Self::Undelete(_) => EventType::Apply,
             Self::ImageUpdate => EventType::ImageUpdate,
-            Self::Rollback(_) => EventType::Rollback,
+            Self::Rollback(_) | Self::Restore => EventType::Rollback,
             Self::Scale { .. } => EventType::Scale,
             Self::Restart(_) => EventType::Restart,
             Self::NewFile { .. } => EventType::FileUpdate,
@@ -51,6 +53,7 @@ impl RevisionCause {
     fn parse(text: &str) -> Option<Self> {
         let cause = match text.split_once(' ').unwrap_or((text, "")) {
             ("apply", "") => Self::Apply,
+            ("restore", "") => Self::Restore,
             ("image", "update") => Self::ImageUpdate,
             ("restart", "") => Self::Restart(None),
             ("restart", service) => Self::Restart(Some(service.into())),
@@ -87,6 +90,7 @@ impl fmt::Display for RevisionCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Apply => f.write_str("apply"),
+            Self::Restore => f.write_str("restore"),
             Self::ImageUpdate => f.write_str("image update"),
             Self::Restart(None) => f.write_str("restart"),
             Self::Restart(Some(service)) => write!(f, "restart {service}"),

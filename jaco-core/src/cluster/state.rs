@@ -14,7 +14,6 @@ use serde::{Deserialize, Serialize};
 
 use super::addresses::{Pool, Scope, Subnet};
 use super::audit::{AuditTrail, Event};
-use super::backup::schedule::BackupSchedule;
 use super::cert_names::overlaps;
 use super::certs::{Account, Certificate, ImportedCertificate};
 use super::commit_log::{BuildOutputs, CommitLog};
@@ -89,8 +88,7 @@ pub struct ClusterState {
     pub deployments: OrdMap<DeploymentName, Arc<Deployment>>,
     /// The time of the last backup.
     pub backed_up_at: Option<Timestamp>,
-    /// The schedule of automatic backups.
-    pub backup_schedule: Option<BackupSchedule>,
+
     /// The time at which the cluster was restored from a backup, which distinguishes it from the
     /// original.
     pub restored_at: Option<Timestamp>,
@@ -156,7 +154,6 @@ rows!(ClusterState {
         cluster,
         next_member,
         backed_up_at,
-        backup_schedule,
         restored_at,
         imported_certs,
         led_term,
@@ -280,7 +277,7 @@ impl ClusterState {
     }
 
     /// Returns a deployment, unless it is being deleted.
-    pub(crate) fn lasting_deployment(&self, name: &DeploymentName) -> Option<&Arc<Deployment>> {
+    pub fn lasting_deployment(&self, name: &DeploymentName) -> Option<&Arc<Deployment>> {
         self.deployments
             .get(name)
             .filter(|deployment| !deployment.deleting)
@@ -457,7 +454,7 @@ impl ClusterState {
         seen.occupied_ports = OccupiedPorts::default();
         seen.registries = OrdMap::new();
         seen.notifications = Notifications::default();
-        seen.backup_schedule = None;
+
         seen.volumes = filter_keys(&seen.volumes, |name| rights.covers(name));
         let copies = &self.volume_copies;
         seen.volume_copies = VolumeCopies {

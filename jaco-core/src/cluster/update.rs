@@ -129,10 +129,15 @@ impl HookRun {
 impl DataStage {
     /// Returns the ways to end a partial restore.
     pub(crate) fn advice(&self, name: &DeploymentName) -> String {
+        let command = if self.base == self.revision {
+            format!("jaco backup restore {name}")
+        } else {
+            format!("jaco rollback {name} --data --to {}", self.base)
+        };
+
         format!(
-            "fix the cause and repeat `jaco rollback {name} --data --to {}`, or accept the mixed \
-             data with `jaco rollout abort {name}`",
-            self.base
+            "fix the cause and repeat `{command}`, or accept the mixed data with `jaco rollout \
+             abort {name}`"
         )
     }
 

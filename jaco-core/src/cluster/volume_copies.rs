@@ -11,7 +11,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backup::destination::Destination;
-use super::backup::schedule::BackupFailure;
 use super::copy_delays::{CopyDelay, CopyPurpose};
 use super::migrations::MigrationMarks;
 use super::restore_options::RestoreOptions;
@@ -72,6 +71,18 @@ pub struct CopyRecord {
     pub arrival: Option<Arrival>,
     /// The id of the latest abandoned transfer, with the reason.
     pub abandoned: Option<(u64, String)>,
+}
+
+/// A failure to take a copy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupFailure {
+    pub reason: String,
+    /// The number of consecutive failures.
+    pub attempts: u32,
+    pub next_attempt_at: Timestamp,
+    /// True if a standby copy was damaged on its node, and is being sent again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_damage: bool,
 }
 
 /// The contents of a volume at one moment, stored in a repository.
@@ -143,6 +154,9 @@ pub struct Transfer {
     /// For each volume whose snapshot is from another one, the Docker name of that.
     #[serde(default)]
     pub sources: BTreeMap<String, String>,
+    /// The deployment whose backups it scrubs in its first stage, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<DeploymentName>,
     #[serde(default)]
     pub options: RestoreOptions,
     /// The time of the oldest of these snapshots, unless the data is current.
@@ -176,7 +190,7 @@ pub enum TransferKind {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum TransferStage {
-    /// `from` copies the volumes while they are in use.
+    /// `from` copies the volumes while they are in use, or scrubs the backups of `origin`.
     Sending,
     /// `to` loads that copy.
     Loading,

@@ -8,7 +8,8 @@
 //! | `inheritance` | the settings that new files take over from what runs |
 //! | `losses` | the changes that need consent, because they drop data or open access |
 //! | `decide` | applies, scales, deletions, secrets, variables, jobs and the scheduler's steps |
-//! | `rollouts` | the stages of an update, and the ways back |
+//! | `rollouts` | the stages of an update |
+//! | `way_back` | rollbacks, restores and `undelete` |
 //! | `previews`, `sources` | copies of a deployment for a branch, and deploys from git |
 //! | `view` | plans, history and differences |
 //!
@@ -35,3 +36,4 @@ pub mod rollouts;
 pub mod rules;
 pub mod sources;
 pub mod view;
+pub mod way_back;

@@ -243,9 +243,7 @@ pub fn problems(state: &ClusterState, consensus: &ConsensusStatus) -> Vec<Proble
         }
     }
     for node in state.nodes.values() {
-        let own = of_node(state, node)
-            .into_iter()
-            .chain(backup_on(state, node));
+        let own = of_node(state, node).into_iter();
         problems.extend(own.map(rate));
     }
     problems
@@ -424,17 +422,10 @@ fn slow_mesh(state: &ClusterState) -> Option<Problem> {
 pub(super) fn backup(state: &ClusterState) -> Option<Problem> {
     let begun = state.cluster.as_ref()?.created_at;
     let last = state.backed_up_at.unwrap_or(begun);
-    let (is_old, advice) = match &state.backup_schedule {
-        Some(schedule) => (
-            schedule.is_overdue(last, state.clock),
-            "see `jaco backup schedule`, or run `jaco backup export-state <file>` to take one now",
-        ),
-        None => (
-            state.clock.since(last) >= BACKUP_DUE,
-            "run `jaco backup schedule <directory>`, or `jaco backup export-state <file>` for a \
-             single backup",
-        ),
-    };
+    let is_old = state.clock.since(last) >= BACKUP_DUE;
+    let advice = "set a store with `jaco backup store`, or run `jaco cluster export <file>` for a \
+                  single backup";
+
     is_old.then(|| {
         let problem = match state.backed_up_at {
             Some(at) => {
@@ -448,12 +439,18 @@ pub(super) fn backup(state: &ClusterState) -> Option<Problem> {
 }
 
 fn unsaved_state(state: &ClusterState) -> Option<Problem> {
-    let problem = format!(
-        "the store cannot bring the cluster back: {}",
-        catalog::failure(state)?
-    );
+    let reason = catalog::failure(state)?;
     let topic = Topic::of(ProblemKind::BackupFailing, "");
 
+    if state.volume_copies.store.is_none() {
+        return Some(Problem::new(
+            topic,
+            reason,
+            "set a store with `jaco backup store`",
+        ));
+    }
+
+    let problem = format!("the store cannot bring the cluster back: {reason}");
     Some(Problem::new(
         topic,
         problem,
@@ -477,7 +474,7 @@ fn broken_invariants(state: &ClusterState) -> Option<Problem> {
     Some(Problem::new(
         Topic::of(ProblemKind::StateInconsistent, ""),
         format!("the state of the cluster is inconsistent: {violation}"),
-        "this is a fault of JACO; save the state with `jaco backup export-state`, and report it",
+        "this is a fault of JACO; save the state with `jaco cluster export`, and report it",
     ))
 }
 
@@ -493,20 +490,6 @@ fn unprotected_images(state: &ClusterState) -> impl Iterator<Item = Problem> {
             "fix the cause, or deploy the image again; JACO retries automatically",
         ))
     })
-}
-
-/// Reports a node whose scheduled backups fail. Lost nodes are reported separately.
-fn backup_on(state: &ClusterState, node: &Node) -> Option<Problem> {
-    let own = state.backup_schedule.as_ref()?.members.get(&node.name)?;
-    let surplus = own.last.as_ref().and_then(|last| last.surplus.as_ref());
-    let problem = match (&own.failure, surplus) {
-        (Some(failure), _) => format!("the scheduled backup is failing: {}", failure.reason),
-        (None, Some(reason)) => format!("old backups cannot be removed: {reason}"),
-        (None, None) => return None,
-    };
-    let advice = "fix the cause; JACO retries automatically (`jaco backup schedule` shows when)";
-    let topic = Topic::on(&node.name, ProblemKind::BackupFailing, "");
-    (node.status() != NodeStatus::Unreachable).then(|| Problem::new(topic, problem, advice))
 }
 
 fn certificates(state: &ClusterState) -> impl Iterator<Item = Problem> {

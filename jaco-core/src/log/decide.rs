@@ -47,8 +47,9 @@ use crate::deployments::decide::{
     crashes, deleted, deploy, failed_runs, files, image_updates, maintenance, move_holds, one_offs,
     previews, releases, schedule, settings, sources, usage, variables,
 };
-use crate::deployments::rollouts::{job_reruns, lifecycle, rollbacks, update_actions, updates};
+use crate::deployments::rollouts::{job_reruns, lifecycle, update_actions, updates};
 use crate::deployments::rules;
+use crate::deployments::way_back;
 use crate::error::{Error, ErrorCode};
 use crate::health::decide::incidents;
 use crate::id::{DeploymentKind, DeploymentName, Identity, NodeName};
@@ -60,8 +61,8 @@ use crate::members::decide::{imports, keys, membership, node_findings};
 use crate::network::decide::networks;
 use crate::volumes::decide::migrations;
 use crate::volumes::decide::{
-    backups, compose_origin, hooks, host_data, losses, mounts, names, records, update_data,
-    volume_copies, volumes,
+    compose_origin, hooks, host_data, losses, mounts, names, records, update_data, volume_copies,
+    volumes,
 };
 
 /// Changes the state as a proposal asks. A rejected or repeated one changes nothing.
@@ -132,9 +133,6 @@ fn apply_files(
     let name = &spec.name;
 
     match origin {
-        ApplyOrigin::Rollback(target) => {
-            update_actions::roll_back_renewed(state, caller, bundle, spec, *target)
-        }
         ApplyOrigin::Preview(opening) if name.is_preview() => {
             previews::apply(state, caller, bundle, spec, opening)
         }
@@ -234,7 +232,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             state.backed_up_at = Some(state.clock);
             Ok(Outcome::Done)
         }
-        Command::Backups(step) => backups::step(state, identity, step),
+
         Command::RotateKeys { ca, state_key } => {
             keys::request(state, identity, *ca, *state_key, false)
         }
@@ -327,9 +325,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
         Command::LoginFailed { .. } => events::check_login_share(state).map(|()| Outcome::Done),
         Command::ImagePush { .. } | Command::ImagePrune => Ok(Outcome::Done),
         Command::Delete { deployment } => delete(state, identity, deployment),
-        Command::Rollback { deployment, to } => {
-            rollbacks::to_revision(state, caller, deployment, *to)
-        }
+        Command::GoBack(order) => way_back::decide::run(state, caller, order),
         Command::Scale {
             deployment,
             service,
@@ -386,7 +382,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             image_updates::run(state, caller, name, command.clone())
         }
         Command::ScaleTogether(name, sizes) => deploy::scale_together(state, caller, name, sizes),
-        Command::Undelete(name) => rollbacks::undelete(state, caller, name),
+
         Command::SetVariables { basis, hash, size } => {
             variables::replace(state, caller, basis, hash, *size)
         }

@@ -278,19 +278,6 @@ pub fn sealed_values(state: &ClusterState) -> impl Iterator<Item = SealedValue<'
             receiver.address_sealed.as_str(),
         )
     });
-    let plan = state.backup_schedule.iter().map(|schedule| &schedule.plan);
-    let buckets = plan.filter_map(|plan| match &plan.destination {
-        Destination::Bucket(bucket) => Some(bucket),
-        Destination::Directory(_) => None,
-    });
-    let stores = buckets.map(move |bucket| {
-        let name = SECRET_KEY.to_owned();
-        value(
-            SealedRecord::BackupStore,
-            name,
-            bucket.secret_key_sealed.as_str(),
-        )
-    });
     let certificates = state.certs.values().flat_map(move |certificate| {
         let domain = &certificate.domain;
         let order = certificate.order.as_ref().map(|order| {
@@ -326,8 +313,10 @@ pub fn sealed_values(state: &ClusterState) -> impl Iterator<Item = SealedValue<'
         (secret_key.into_iter().chain([password]))
             .map(move |(name, it)| value(SealedRecord::VolumeStore, name.to_owned(), it.as_str()))
     });
-    let stores = stores.chain(volume_store);
-    let credentials = accounts.chain(registries).chain(receivers).chain(stores);
+    let credentials = accounts
+        .chain(registries)
+        .chain(receivers)
+        .chain(volume_store);
     ca.chain(credentials).chain(certificates).chain(imported)
 }
 

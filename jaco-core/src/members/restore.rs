@@ -16,7 +16,7 @@ use crate::time::Timestamp;
 
 /// Converts a backed-up state into that of a cluster whose only member is `node`.
 ///
-/// The backup schedule is removed, and later backups get different names. The old cluster may still
+/// Later backups belong to a new epoch. The old cluster may still
 /// be running, as in a restore drill, and the two would otherwise delete each other's backups.
 ///
 /// # Errors
@@ -30,7 +30,7 @@ pub fn restored(
     let mut state = state.clone();
     state.index += 1;
     state.clock = state.clock.max(at);
-    state.backup_schedule = None;
+
     state.begin_epoch(at);
     state.restored_at = Some(state.clock);
     let member = replace_members(&mut state, node)?;

@@ -1,29 +1,6 @@
-//! The destination of scheduled backups.
+//! The failures of a store, and the file of an exported state.
 
 use std::io::{self, Read, Seek};
-
-use async_trait::async_trait;
-
-use super::container_runtime::Archive;
-
-/// A store of named archives, in a directory or a bucket.
-#[async_trait]
-pub trait BackupStore: Send + Sync {
-    /// Writes an archive that must be verified before it is kept. Returns its size in bytes.
-    async fn put(&self, name: &str, archive: Box<dyn Archive>) -> Result<u64, BackupStoreError>;
-
-    /// Opens an archive that has been written but not kept yet.
-    async fn get(&self, name: &str) -> Result<Box<dyn BackupFile>, BackupStoreError>;
-
-    /// Keeps a verified archive. In a directory, it gets its final name only with this call.
-    async fn keep(&self, name: &str) -> Result<(), BackupStoreError>;
-
-    /// Lists all files, including those of other programs.
-    async fn names(&self) -> Result<Vec<String>, BackupStoreError>;
-
-    /// Removes an archive, kept or not. A missing archive is not an error.
-    async fn remove(&self, name: &str) -> Result<(), BackupStoreError>;
-}
 
 /// An archive that is open for reading.
 pub trait BackupFile: Read + Seek + Send {}
@@ -44,8 +21,6 @@ pub enum BackupStoreError {
     /// The connection failed or timed out.
     #[error("{0}")]
     Connection(String),
-    #[error("server returned more than the {written} bytes that were written")]
-    Oversized { written: u64 },
     #[error("cannot parse the bucket listing: {0}")]
     InvalidList(String),
     #[error("the bucket listing exceeds {pages} pages or {mebibytes} MiB")]

@@ -16,13 +16,13 @@ use super::container_logs::{LogLines, LogOptions};
 use super::container_runtime::{Archive, ImageEvents};
 use super::{NodeApi, NodeError, RuntimeError};
 use crate::access::Caller;
-use crate::cluster::backup::schedule::BackupPlan;
 use crate::cluster::incidents::ReceiverKind;
 use crate::cluster::registry_logins::RegistryName;
 use crate::cluster::sources::{GitSource, SourceApply};
 use crate::cluster::{ClusterState, Command, Outcome};
 use crate::deployments::view::changes::AppliedRevision;
 use crate::deployments::view::source_commits::CommitPlan;
+use crate::deployments::way_back::plan::RollbackPlan;
 use crate::error::Error;
 use crate::health::view::receiver::ReceiverTests;
 use crate::health::view::usage_history::UsageHistory;
@@ -43,6 +43,7 @@ use crate::use_cases::receipt::CertificateImported;
 use crate::volumes::Wanted;
 use crate::volumes::cluster_restore::RestoreOrder;
 use crate::volumes::restores::RestoreRequest;
+use crate::volumes::snapshots::SnapshotChoice;
 use crate::volumes::store::{SnapshotHistory, StoreRequest};
 use crate::volumes::view::recovery::{ClusterRestore, StoreListing};
 use crate::volumes::view::volume::{VolumeList, VolumeRow};
@@ -151,15 +152,6 @@ pub trait ClusterCalls: Send + Sync + 'static {
 
     /// Returns an encrypted archive of the state and the blobs that it refers to.
     async fn back_up(&self, caller: &Caller) -> Result<Box<dyn Archive>, Error>;
-
-    /// Checks that the destination is writable, then stores the backup schedule. For a bucket,
-    /// `secret_key` is encrypted and added to the plan.
-    async fn schedule_backups(
-        &self,
-        caller: &Caller,
-        plan: BackupPlan,
-        secret_key: Secret,
-    ) -> Result<(), Error>;
 
     /// Runs the network checks on every node. A node that does not respond gets a failed row.
     async fn check_network(&self) -> Result<NetworkCheck, Error>;
@@ -335,12 +327,12 @@ pub trait VolumeCalls: Send + Sync + 'static {
     /// Lists the snapshots of a deployment in the store, with the verdicts of their tests.
     async fn snapshot_history(&self, name: &DeploymentName) -> Result<SnapshotHistory, Error>;
 
-    /// Begins to restore a volume or a deployment from the store. Returns notices.
+    /// Begins to restore a volume or a deployment from the store, and returns its plan.
     async fn restore_from_store(
         &self,
         caller: &Caller,
         request: &RestoreRequest,
-    ) -> Result<Vec<Notice>, Error>;
+    ) -> Result<RollbackPlan, Error>;
 }
 
 /// Adds and tests the receivers of incident notifications.
@@ -360,8 +352,10 @@ pub trait NotifyCalls: Send + Sync + 'static {
 }
 
 /// Options for backing up a volume.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct BackupOptions {
+    /// The backup in the store to read instead of the volume.
+    pub snapshot: Option<SnapshotChoice>,
     /// If true, the containers that mount the volume are not paused during the copy.
     pub live: bool,
     /// If true, the archive is compressed and encrypted with the state key.
@@ -384,7 +378,7 @@ pub struct DeployOptions {
     pub pull: bool,
     /// If true, the update waits for no snapshot.
     pub skips_save: bool,
-    /// True if the files come from a revision or a backup, and not from the caller.
+    /// True if the files come from a revision, and not from the caller.
     pub is_stored: bool,
     /// The poll of the git source that has found the files.
     pub poll: Option<SourceApply>,

@@ -41,7 +41,7 @@ pub mod webhook;
 
 pub use crate::manifest::project_files;
 pub use crate::random::Ids;
-pub use backup_store::{BackupStore, BackupStoreError};
+pub use backup_store::BackupStoreError;
 pub use blob_store::{BlobStore, DataDisk};
 pub use bridge_networks::BridgeNetworks;
 pub use certificate_authority::CertificateAuthority;

@@ -7,8 +7,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
-use crate::cluster::deployment::{Deployment, Revision};
+use crate::cluster::deployment::Deployment;
 use crate::id::DeploymentName;
+use crate::manifest::Bundle;
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::placeholders::placeholder;
 use crate::notice::Notice;
@@ -81,32 +82,26 @@ impl VariableList {
     }
 }
 
-/// Returns true if the stored variables are not those that a revision was applied with.
-fn differ_from(state: &ClusterState, revision: &Revision) -> bool {
-    let hash = state
-        .variables
-        .get(&revision.spec.name)
-        .map(|blob| &blob.hash);
+/// Returns true if the stored variables are not those that some files were applied with.
+fn differ_from(state: &ClusterState, name: &DeploymentName, bundle: &Bundle) -> bool {
+    let hash = state.variables.get(name).map(|blob| &blob.hash);
+    let uses = bundle.facts.variable_uses.as_ref();
 
-    revision.spec.name.is_ordinary()
-        && revision
-            .bundle
-            .facts
-            .variable_uses
-            .clone()
-            .is_some_and(|uses| uses.basis.as_ref() != hash)
+    name.is_ordinary() && uses.is_some_and(|uses| uses.basis.as_ref() != hash)
 }
 
-/// Returns a warning if a revision that comes back lacks the stored variables.
-pub(crate) fn outdated_notice(state: &ClusterState, restored: &Revision) -> Option<Notice> {
-    let name = &restored.spec.name;
-
-    differ_from(state, restored).then(|| Notice::OlderVariables { name: name.clone() })
+/// Returns a warning if files that come back lack the stored variables.
+pub(crate) fn outdated_notice(
+    state: &ClusterState,
+    name: &DeploymentName,
+    restored: &Bundle,
+) -> Option<Notice> {
+    differ_from(state, name, restored).then(|| Notice::OlderVariables { name: name.clone() })
 }
 
 /// Returns the next step if the current revision lacks the stored variables.
 pub(super) fn pending_advice(state: &ClusterState, deployment: &Deployment) -> Option<String> {
-    if !differ_from(state, deployment.revision()) {
+    if !differ_from(state, &deployment.name, &deployment.revision().bundle) {
         return None;
     }
 
@@ -114,7 +109,7 @@ pub(super) fn pending_advice(state: &ClusterState, deployment: &Deployment) -> O
     let have_failed = deployment.revisions.values().any(|revision| {
         revision.edit() == Some(ReleaseEdit::Variables)
             && deployment.has_failed(revision.number)
-            && !differ_from(state, revision)
+            && !differ_from(state, name, &revision.bundle)
     });
     Some(if have_failed {
         format!("the stored values were rolled back; check them before `jaco env apply {name}`")

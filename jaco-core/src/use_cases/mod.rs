@@ -10,6 +10,7 @@ pub mod releases;
 mod revisions;
 pub mod sources;
 pub mod variables;
+pub mod way_back;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

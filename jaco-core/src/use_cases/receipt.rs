@@ -85,20 +85,6 @@ pub struct RegistryLoggedOut {
     pub removed: bool,
 }
 
-/// The output of `jaco backup schedule <destination>`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct BackupScheduleSet {
-    pub destination: String,
-    /// True if the leader writes one backup for all nodes.
-    pub shared: bool,
-}
-
-/// The output of `jaco backup schedule remove`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct BackupScheduleRemoved {
-    pub removed: bool,
-}
-
 /// The output of `jaco delete`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeploymentDeleting {

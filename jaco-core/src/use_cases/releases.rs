@@ -1,181 +1,23 @@
-//! Changes the running release without its files, and brings a deleted one back.
+//! Changes the running release without its files.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::revisions::{commit_revision, release_rollback, renewed_rollback};
 use super::variables;
 use crate::access::{Caller, Role};
 use crate::cluster::deployment::{Deployment, service_not_found};
-use crate::cluster::kept_variables::RollbackTarget;
 
-use crate::cluster::resizing::RollbackScope;
-use crate::cluster::restore_options::RestoreOptions;
-use crate::cluster::update_action::UpdateAction;
+use crate::cluster::ClusterState;
 use crate::cluster::variables::VariableChange;
-use crate::cluster::{ClusterState, Command};
-use crate::deployments::rollouts::report::unstoppable_steps;
-use crate::deployments::rollouts::rollback_plan::{check_losses, choose_target};
 use crate::deployments::view::changes::{AppliedRevision, changes};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::images::Digest;
 use crate::manifest::annotations::ReleaseEdit;
-use crate::manifest::bundle::AcceptedLosses;
-use crate::manifest::managed_volumes::of_service;
 use crate::manifest::{Bundle, parse};
 use crate::notice::Notice;
 use crate::ports::ControlPlane;
 use crate::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls};
-use crate::status::variables::outdated_notice;
-
-/// An operator's request to go back.
-#[derive(Clone, Debug)]
-pub struct RollbackOrder {
-    pub deployment: DeploymentName,
-    /// The revision to restore. By default, the release that served before the current one, or the
-    /// latest revision whose data was saved.
-    pub to: Option<u64>,
-    pub scope: RollbackScope,
-    /// The revision that must be current, for [`RollbackScope::Release`].
-    pub if_revision: Option<u64>,
-    /// The safeguards to do without, for [`RollbackScope::Data`].
-    pub risks: RestoreOptions,
-    /// The routes that may open, the secrets that may go back, and the data that may stay behind.
-    pub accepted: AcceptedLosses,
-}
-
-impl RollbackOrder {
-    /// Creates an order without a condition or a risk.
-    pub fn new(deployment: DeploymentName, scope: RollbackScope, to: Option<u64>) -> Self {
-        Self {
-            deployment,
-            to,
-            scope,
-            if_revision: None,
-            risks: RestoreOptions::default(),
-            accepted: AcceptedLosses::default(),
-        }
-    }
-
-    fn check(&self) -> Result<(), Error> {
-        if self.if_revision.is_some() && self.scope != RollbackScope::Release {
-            let message = "`if_revision` applies only to a rollback with `release`";
-            return Err(Error::invalid("if_revision", message));
-        }
-        if self.risks != RestoreOptions::default() && self.scope != RollbackScope::Data {
-            let message = "`no_save` and `overwrite` apply only to a rollback with `data`";
-            return Err(Error::invalid("data", message));
-        }
-        Ok(())
-    }
-}
-
-/// Returns to an earlier revision or release, with or without its data.
-///
-/// # Errors
-///
-/// `no_previous_revision`, `loss_not_accepted`, or `validation_failed` if the order's condition
-/// does not hold.
-pub async fn roll_back(
-    plane: &(impl StateCalls + DeploymentCalls + ?Sized),
-    caller: &Caller,
-    order: &RollbackOrder,
-) -> Result<AppliedRevision, Error> {
-    order.check()?;
-
-    // A lagging node could mistake an earlier revision for the current one.
-    let state = plane.state(true).await?;
-    let name = &order.deployment;
-    caller.require(&state, Role::Deploy, Some(name))?;
-
-    let running = state.deployment(name)?;
-    let from = order.if_revision.unwrap_or(running.current);
-    let renewed = |target| renewed_rollback(&state, name, from, target);
-    let (scope, to) = choose_target(&state, running, order.scope, order.to)?;
-    let command = match scope {
-        RollbackScope::Data => {
-            renewed(RollbackTarget::Data(to, order.risks))?.unwrap_or_else(|| {
-                Command::SteerUpdate(name.clone(), UpdateAction::RollBackData(to, order.risks))
-            })
-        }
-        RollbackScope::Revision => {
-            renewed(RollbackTarget::Revision(to))?.unwrap_or_else(|| Command::Rollback {
-                deployment: name.clone(),
-                to: Some(to),
-            })
-        }
-        RollbackScope::Release => release_rollback(&state, name, from, to)?,
-    };
-
-    // A preview or a rehearsal has none of production's protection to lose. A retry that is
-    // committed already would be judged by a later target.
-    if name.is_ordinary() && !variables::is_committed(&state, caller) {
-        check_losses(&state, running, to, scope, &order.accepted)?;
-    }
-
-    let mut applied = commit_revision(plane, caller, name, command).await?;
-    if order.scope == RollbackScope::Data {
-        applied.notices = unstoppable_steps(&state, running);
-    }
-    Ok(applied)
-}
-
-/// Gives the files of a backup the stored variables that the deployment runs with, if it exists.
-///
-/// # Errors
-///
-/// `validation_failed` if those files cannot take one of the values.
-pub fn with_running_variables(
-    state: &ClusterState,
-    name: &DeploymentName,
-    mut bundle: Bundle,
-) -> Result<Bundle, Error> {
-    if let Some(running) = state.deployments.get(name) {
-        bundle.keep_variables_of(&running.revision().bundle)?;
-    }
-    Ok(bundle)
-}
-
-/// Brings back a deployment that was deleted in the last week.
-///
-/// # Errors
-///
-/// `deployment_not_found`, or the error that an apply of its files would have.
-pub async fn undelete(
-    plane: &dyn ControlPlane,
-    caller: &Caller,
-    name: &DeploymentName,
-) -> Result<AppliedRevision, Error> {
-    let before = plane.state(true).await?;
-    let mut applied = commit_revision(plane, caller, name, Command::Undelete(name.clone())).await?;
-
-    if let Ok(deleted) = before.deleted(name) {
-        let restored = deleted.revision_to_undelete();
-        applied.notices.extend(outdated_notice(&before, restored));
-
-        let spec = &restored.spec;
-        let volumes = spec
-            .services
-            .values()
-            .flat_map(|service| of_service(spec, service));
-
-        let lost: BTreeSet<String> = volumes
-            .filter(|volume| before.holders(name, volume).next().is_none())
-            .map(str::to_owned)
-            .collect();
-
-        if deleted.maintenance.is_some() {
-            applied
-                .notices
-                .push(Notice::StaysUnderMaintenance { name: name.clone() });
-        }
-        for volume in lost {
-            applied.notices.push(Notice::VolumeGone { volume });
-        }
-    }
-    Ok(applied)
-}
 
 /// Stores a change of variables, which may be empty, and applies all of them to the current
 /// release. If they cannot be applied, the change is not stored.
@@ -271,8 +113,7 @@ fn check_reach(
         return Err(Error::invalid("variables", message));
     }
     if running.is_trying_new_code() {
-        let message = "an update is in progress, and its failure would bring the old values back; \
-                       wait for it, or run `jaco rollout abort` first";
+        let message = "an update is in progress; wait for it, or run `jaco rollout abort` first";
         return Err(Error::invalid("variables", message));
     }
 

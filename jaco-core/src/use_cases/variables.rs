@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::recovery::may_export_alone;
 use crate::access::{Caller, Role};
 use crate::cluster::variables::{self, VariableChange, VariablesBasis};
+use crate::cluster::way_back::SavedVariables;
 use crate::cluster::{ClusterState, Command};
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::DeploymentName;
@@ -67,30 +68,26 @@ pub async fn change(
     try_change(plane, caller, deployment, change).await
 }
 
-/// Sets those variables of a backup that a deployment does not have. Newer values stay.
+/// Stores the blob of a backup's variables together with the current ones, which take precedence.
 ///
 /// # Errors
 ///
-/// The errors of [`change`].
-pub async fn restore_missing(
+/// `quorum_lost`, or `validation_failed` for an exceeded limit.
+pub async fn store_with_saved(
     plane: &(impl StateCalls + DeploymentCalls + ?Sized),
     caller: &Caller,
     deployment: &DeploymentName,
     mut saved: BTreeMap<String, String>,
-) -> Result<(), Error> {
-    let current = read(plane, &*plane.state(true).await?, deployment).await?;
-    saved.retain(|name, _| !current.contains_key(name));
+) -> Result<SavedVariables, Error> {
+    let state = plane.state(true).await?;
+    let current = read(plane, &state, deployment).await?;
+    let blob = VariableChange::new(current, [].into()).apply_to(&mut saved)?;
 
-    if !saved.is_empty() {
-        change(
-            plane,
-            caller,
-            deployment,
-            &VariableChange::new(saved, [].into()),
-        )
-        .await?;
-    }
-    Ok(())
+    Ok(SavedVariables {
+        basis: VariablesBasis::current(&state, deployment),
+        size: blob.len() as u64,
+        hash: plane.store_blob(caller, blob).await?,
+    })
 }
 
 async fn try_change(

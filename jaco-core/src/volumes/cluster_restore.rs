@@ -11,6 +11,7 @@ use super::view::volume::VolumeRow;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::queries::host_data;
 use crate::cluster::queries::lost_volumes::{self, display_key, is_missing, is_mounted};
+use crate::cluster::volume_copies::CopyStep;
 use crate::cluster::volumes::VolumeId;
 use crate::cluster::{ClusterState, Command};
 use crate::error::Error;
@@ -98,13 +99,17 @@ pub(crate) fn plan(
         commands.push(Command::ForgetHostData(name.clone(), path.clone()));
     }
     if !chosen.snapshots.is_empty() {
-        let step = plan_restore(state, spec, &chosen.snapshots, None).map_err(|error| {
+        let transfers = plan_restore(state, spec, &chosen.snapshots, None).map_err(|error| {
             refused(format!(
                 "{}; add a node with the name or the labels that it needs",
                 error.message
             ))
         })?;
-        commands.push(Command::VolumeCopies(step));
+        let deployment = name.clone();
+        commands.push(Command::VolumeCopies(CopyStep::Begin {
+            deployment,
+            transfers,
+        }));
     }
 
     let notices = empty.iter().map(|key| Notice::VolumeNotRestored {

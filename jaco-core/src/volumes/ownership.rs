@@ -142,7 +142,7 @@ pub fn not_owned(name: &str, node: &NodeName, reason: &str) -> String {
     format!(
         "the volume {name} on {node} {reason}; to use it there, write `external: true` and a \
          constraint for that node, or else remove its `name` and fill the new volume with `jaco \
-         backup import`"
+         volume import`"
     )
 }
 

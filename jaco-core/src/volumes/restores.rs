@@ -7,14 +7,14 @@ use super::store::SnapshotHistory;
 use super::transfers::{is_down, plan_restore, promotion, refused, restored_with};
 use super::{OwnedVolume, Wanted};
 use crate::cluster::ClusterState;
+use crate::cluster::way_back::RollbackTerms;
 use crate::id::DeploymentName;
 
 use crate::cluster::queries::lost_volumes::{self, display_key, is_missing};
 use crate::cluster::queries::unprotected::DataPlace;
-use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
+use crate::cluster::volume_copies::{Transfer, TransferStage, VolumeSnapshot};
 
 use crate::error::Error;
-use crate::manifest::bundle::AcceptedLosses;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 use crate::notice::Notice;
 use crate::placement::volume_group::VolumeGroup;
@@ -28,10 +28,10 @@ pub struct RestoreRequest {
     /// The volume. An empty key stands for the deployment, with its files and all volumes.
     pub wanted: Wanted,
     pub choice: SnapshotChoice,
-    pub options: RestoreOptions,
-    /// For a deployment: the routes that may open, and the secrets and variables that may go back.
-    pub accepted: AcceptedLosses,
-    /// If true, nothing is changed, and only the notices are returned.
+    pub terms: RollbackTerms,
+    /// The deployment that gets the data, if it is another one.
+    pub into: Option<DeploymentName>,
+    /// If true, nothing is changed, and only the plan is returned.
     pub is_preview: bool,
     /// True if the volume's node no longer has it, which the state may not show yet.
     pub has_vanished: bool,
@@ -43,8 +43,8 @@ impl RestoreRequest {
         Self {
             wanted,
             choice,
-            options: RestoreOptions::default(),
-            accepted: AcceptedLosses::default(),
+            terms: RollbackTerms::default(),
+            into: None,
             is_preview: false,
             has_vanished: false,
         }
@@ -97,10 +97,10 @@ impl ChosenSnapshots {
     }
 }
 
-/// The step that begins a restore, and what the operator should know about it.
+/// The transfers of a restore, and what the operator should know about it.
 #[derive(Clone, Debug)]
 pub struct RestorePlan {
-    pub step: CopyStep,
+    pub transfers: Vec<Transfer>,
     pub notices: Vec<Notice>,
 }
 
@@ -201,6 +201,54 @@ pub fn choose(
     }
 }
 
+/// Returns the good snapshots that belong to one choice, by volume. An ID stands for its snapshot,
+/// and for the backups of the other volumes up to that time.
+pub(crate) fn of_one_time(
+    state: &ClusterState,
+    history: &SnapshotHistory,
+    choice: &SnapshotChoice,
+) -> BTreeMap<String, VolumeSnapshot> {
+    let named = named_snapshot(history, choice);
+    let choice = named.map_or(choice.clone(), |(_, snapshot)| {
+        SnapshotChoice::At(snapshot.at)
+    });
+
+    let mut usable = history.without_failed();
+    prefer_own(state, &mut usable, &choice);
+
+    let volumes = usable.volumes.iter();
+    volumes
+        .filter_map(|(volume, all)| Some((volume, choice.select(all)?)))
+        .chain(named)
+        .map(|(volume, snapshot)| (volume.clone(), snapshot.clone()))
+        .collect()
+}
+
+/// Returns the Docker name and the snapshot of a volume, also of a deployment that is gone.
+///
+/// # Errors
+///
+/// `validation_failed` if the store has no such backup of that volume.
+pub fn of_volume(
+    state: &ClusterState,
+    history: &SnapshotHistory,
+    wanted: &Wanted,
+    choice: &SnapshotChoice,
+) -> Result<(String, VolumeSnapshot), Error> {
+    // An ID also finds the backup of a volume that has been renamed since.
+    if let Some((volume, snapshot)) = named_snapshot(history, choice) {
+        return Ok((volume.clone(), snapshot.clone()));
+    }
+
+    let deployment = state.deployments.get(&wanted.deployment);
+    let declared = deployment.and_then(|deployment| super::declared(deployment, wanted).ok());
+    let volume = declared.map_or_else(|| super::undeclared(state, wanted), |(_, volume)| volume);
+
+    of_one_time(state, history, choice)
+        .remove_entry(&volume.engine_name)
+        .ok_or_else(|| choice.not_found(&wanted.deployment))
+}
+
 /// Returns a notice if the store lists only backups from before the last recorded one.
 fn unlisted_notice(last: &VolumeSnapshot, listed: &[VolumeSnapshot]) -> Option<Notice> {
     let newest = SnapshotChoice::Latest.select(listed)?;
@@ -272,28 +320,26 @@ pub fn plan(
     chosen: ChosenSnapshots,
     request: &RestoreRequest,
 ) -> Result<RestorePlan, Error> {
-    let mut step = plan_restore(state, spec, &chosen.snapshots, request.wanted.node.as_ref())?;
+    let mut transfers = plan_restore(state, spec, &chosen.snapshots, request.wanted.node.as_ref())?;
     let mut notices = chosen.notices;
 
-    if let CopyStep::Begin { transfers, .. } = &mut step {
-        for transfer in transfers {
-            if !request.options.skips_save
-                && cannot_save(state, spec, transfer)
-                && let Some(problem) = newer_standby(state, spec, transfer)
-            {
-                return Err(refused(format!("{problem}, or pass --no-save")));
-            }
-            notices.extend(omissions(spec, transfer, request));
-
-            if transfer.is_in_place() {
-                transfer.stage = TransferStage::Loading;
-            }
-            transfer.options = request.options;
-            transfer.sources = transfer
-                .names()
-                .filter_map(|name| Some((name.to_owned(), chosen.sources.get(name)?.clone())))
-                .collect();
+    for transfer in &mut transfers {
+        if !request.terms.options.skips_save
+            && cannot_save(state, spec, transfer)
+            && let Some(problem) = newer_standby(state, spec, transfer)
+        {
+            return Err(refused(format!("{problem}, or pass --no-save")));
         }
+        notices.extend(omissions(spec, transfer, request));
+
+        if transfer.is_in_place() {
+            transfer.stage = TransferStage::Loading;
+        }
+        transfer.options = request.terms.options;
+        transfer.sources = transfer
+            .names()
+            .filter_map(|name| Some((name.to_owned(), chosen.sources.get(name)?.clone())))
+            .collect();
     }
 
     for (volume, source) in &chosen.sources {
@@ -303,7 +349,7 @@ pub fn plan(
             source: source.to_string(),
         });
     }
-    Ok(RestorePlan { step, notices })
+    Ok(RestorePlan { transfers, notices })
 }
 
 fn restored_group<'a>(spec: &'a DeploymentSpec, restore: &Transfer) -> Option<VolumeGroup<'a>> {

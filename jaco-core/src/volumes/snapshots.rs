@@ -7,13 +7,14 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::deployment::{Deployment, Revision};
 use crate::cluster::queries::images::ClusterImage;
 use crate::cluster::volume_copies::VolumeSnapshot;
+use crate::cluster::way_back::SavedFile;
 use crate::cluster::{ClusterState, files};
 use crate::error::{Error, ErrorCode};
 use crate::hash::{hex, unhex};
 use crate::id::DeploymentName;
 use crate::manifest::Bundle;
-use crate::manifest::spec::{Content, FileKind, MountSource};
-use crate::notice::Notice;
+use crate::manifest::spec::DeploymentSpec;
+use crate::manifest::spec::{Content, FileKind};
 use crate::time::Timestamp;
 
 /// The snapshot that an operator asks for.
@@ -122,6 +123,10 @@ impl Retention {
 #[derive(Clone, Serialize, Deserialize)]
 pub struct SavedDeployment {
     bundle: Bundle,
+    /// The spec with its exact images and the settings that a rollback has kept. A backup from
+    /// before format 4 has none.
+    #[serde(default)]
+    spec: Option<DeploymentSpec>,
     /// The hex-encoded bytes of all files, by hash.
     blobs: BTreeMap<String, String>,
     /// The kind, name and hash of each cluster secret and config that it uses.
@@ -132,13 +137,6 @@ pub struct SavedDeployment {
     /// The images that no registry has.
     #[serde(default)]
     pub images: Vec<ClusterImage>,
-}
-
-/// A cluster secret or config with its value.
-pub struct SharedValue {
-    pub kind: FileKind,
-    pub name: String,
-    pub bytes: Vec<u8>,
 }
 
 /// Returns the revision that a backup of the deployment's data must include.
@@ -168,29 +166,9 @@ impl SavedDeployment {
     /// Describes a revision, given its contents with their bytes.
     pub fn of_revision(revision: &Revision, contents: &BTreeMap<String, Content>) -> Self {
         let spec = &revision.spec;
-        let mounts = spec
-            .services
-            .values()
-            .flat_map(|service| &service.container.mounts);
-        let mut shared = Vec::new();
-        for mount in mounts {
-            if let MountSource::Files(tree) = &mount.source {
-                let files = tree.files.iter();
-                let named =
-                    files.filter_map(|file| Some((file.shared.clone()?, file.content.clone())));
-                shared.extend(named.map(|(name, hash)| (tree.kind, name, hash)));
-            }
-        }
-
-        let logins = spec.routes.iter().flat_map(|route| &route.rules.basic_auth);
-        shared.extend(logins.map(|login| {
-            (
-                FileKind::Secret,
-                login.secret.clone(),
-                login.content.clone(),
-            )
-        }));
-
+        let shared =
+            files::versions(spec).map(|(kind, name, hash)| (kind, name.to_owned(), hash.clone()));
+        let mut shared = Vec::from_iter(shared);
         shared.sort_by_key(|(kind, name, _)| files::key(*kind, name));
         shared.dedup();
 
@@ -199,6 +177,7 @@ impl SavedDeployment {
             .filter_map(|(hash, content)| Some((hash.clone(), hex(content.bytes()?))));
         Self {
             bundle: Bundle::clone(&revision.bundle),
+            spec: Some(DeploymentSpec::clone(spec)),
             blobs: blobs.collect(),
             shared,
             variables: BTreeMap::new(),
@@ -220,53 +199,59 @@ impl SavedDeployment {
         let mut bundle = self.bundle.clone();
         bundle.prepare_reuse();
 
-        for (hash, content) in &mut bundle.contents {
+        self.fill(&mut bundle.contents);
+        bundle
+    }
+
+    /// Returns the spec that ran, with the bytes of its files and with the sizes of `parsed`.
+    ///
+    /// If the backup has no spec, that of a kept revision with its files is taken.
+    pub fn spec(
+        &self,
+        state: &ClusterState,
+        parsed: &DeploymentSpec,
+        at: Timestamp,
+    ) -> Option<DeploymentSpec> {
+        let kept = || {
+            let mut revisions = state.deployments.get(&parsed.name)?.revisions.values();
+            let revision = revisions.rfind(|revision| {
+                revision.at <= at && revision.bundle.has_same_files(&self.bundle)
+            })?;
+            Some(DeploymentSpec::clone(&revision.spec))
+        };
+        let mut spec = self.spec.clone().or_else(kept)?;
+
+        for (name, service) in &mut spec.services {
+            if let Some(declared) = parsed.services.get(name)
+                && declared.size() != service.size()
+            {
+                service.set_replicas(declared.size());
+            }
+        }
+        self.fill(&mut spec.contents);
+        Some(spec)
+    }
+
+    /// Returns the secrets and configs of the cluster that it used, each with its bytes.
+    pub fn files(&self) -> impl Iterator<Item = (SavedFile, Vec<u8>)> {
+        self.shared.iter().filter_map(|(kind, name, hash)| {
+            let bytes = self.blob(hash)?;
+            let file = SavedFile {
+                kind: *kind,
+                name: name.clone(),
+                hash: hash.clone(),
+                size: bytes.len() as u64,
+            };
+            Some((file, bytes))
+        })
+    }
+
+    fn fill(&self, contents: &mut BTreeMap<String, Content>) {
+        for (hash, content) in contents {
             if let Some(bytes) = self.blob(hash) {
                 *content = Content::of(bytes);
             }
         }
-        bundle
-    }
-
-    /// Returns the cluster secrets and configs to set, and a notice for each one that keeps its
-    /// value because another deployment uses it.
-    pub fn shared_values(
-        &self,
-        state: &ClusterState,
-        name: &DeploymentName,
-    ) -> (Vec<SharedValue>, Vec<Notice>) {
-        let mut values = Vec::new();
-        let mut notices = Vec::new();
-        for (kind, file, hash) in &self.shared {
-            let current = state.files.get(&files::key(*kind, file));
-            if current
-                .and_then(|stored| stored.newest())
-                .is_some_and(|version| version.hash == *hash)
-            {
-                continue;
-            }
-
-            let mut others = state
-                .deployments
-                .values()
-                .filter(|other| other.name != *name);
-            let uses =
-                |other: &Deployment| files::used(other.spec()).any(|used| used == (*kind, file));
-            if let Some(other) = others.find(|other| uses(other)) {
-                notices.push(Notice::SharedFileKept {
-                    kind: files::kind_name(*kind).to_string(),
-                    file: file.to_string(),
-                    other: other.name.clone(),
-                });
-            } else if let Some(bytes) = self.blob(hash) {
-                values.push(SharedValue {
-                    kind: *kind,
-                    name: file.clone(),
-                    bytes,
-                });
-            }
-        }
-        (values, notices)
     }
 }
 

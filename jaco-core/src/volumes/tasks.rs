@@ -7,12 +7,12 @@ use super::snapshots::Retention;
 use super::standby::is_repairable;
 use crate::access::host_rights::check_shared_network;
 use crate::cluster::ClusterState;
-use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::copy_delays::CopyPurpose;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState, RevisionCause};
 use crate::cluster::engine::VolumeCheck;
 use crate::cluster::queries::lost_volumes::is_missing;
 use crate::cluster::queries::volume_users::mounts_volume;
+use crate::cluster::volume_copies::BackupFailure;
 use crate::cluster::volume_copies::{
     CopyEvent, CopyKind, CopyRecord, Transfer, TransferStage, VolumeSnapshot,
 };

@@ -133,6 +133,7 @@ fn transfer(group: &VolumeGroup<'_>, kind: TransferKind, to: NodeName) -> Transf
         deadline: None,
         options: RestoreOptions::default(),
         sources: BTreeMap::new(),
+        origin: None,
     }
 }
 
@@ -272,7 +273,7 @@ pub fn plan_restore(
     spec: &DeploymentSpec,
     snapshots: &BTreeMap<String, VolumeSnapshot>,
     node: Option<&NodeName>,
-) -> Result<CopyStep, Error> {
+) -> Result<Vec<Transfer>, Error> {
     let mut transfers = Vec::new();
     for group in VolumeGroup::all(spec) {
         let own = Vec::from_iter(
@@ -319,10 +320,7 @@ pub fn plan_restore(
         transfers.push(restore.loading(own));
     }
 
-    Ok(CopyStep::Begin {
-        deployment: spec.name.clone(),
-        transfers,
-    })
+    Ok(transfers)
 }
 
 /// Returns a notice for each volume of a restored deployment that gets no data.

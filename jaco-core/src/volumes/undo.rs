@@ -9,7 +9,7 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::queries::retention::UndoPoint;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::DataStage;
-use crate::cluster::volume_copies::{CopyStep, Transfer, TransferStage, VolumeSnapshot};
+use crate::cluster::volume_copies::{Transfer, TransferStage, VolumeSnapshot};
 use crate::error::{Error, ErrorCode};
 
 /// Returns the data that `jaco rollback --data` restores: that of `wanted`, or else that from
@@ -134,14 +134,13 @@ pub(crate) fn plan(
     }
 
     let spec = &deployment.revisions[&to].spec;
-    let mut transfers = match plan_restore(state, spec, &saved.snapshots, None)? {
-        CopyStep::Begin { transfers, .. } if !transfers.is_empty() => transfers,
-        _ => {
-            return Err(refused(format!(
-                "revision {to} has none of the saved volumes"
-            )));
-        }
-    };
+    let mut transfers = plan_restore(state, spec, &saved.snapshots, None)?;
+    if transfers.is_empty() {
+        return Err(refused(format!(
+            "revision {to} has none of the saved volumes"
+        )));
+    }
+
     if !transfers.iter().all(Transfer::is_in_place) {
         return Err(refused(format!(
             "a node with a volume of {name} is down; recover that first: see `jaco doctor`"

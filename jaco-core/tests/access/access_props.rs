@@ -18,6 +18,7 @@ use jaco_core::id::{DeploymentName, Domain, Identity, NodeName, ServiceName};
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::ports::Ids;
 use jaco_core::time::Timestamp;
+use jaco_testkit::builders::revert;
 use jaco_testkit::builders::{Cluster, bundle, deployment, service};
 use jaco_testkit::docs::assert_page_ends_with;
 use proptest::prelude::*;
@@ -178,10 +179,7 @@ fn privileged_right_is_checked_by_every_command() {
     assert_eq!(code(tried), ErrorCode::PermissionDenied);
     let number = cluster.state.deployments[&DeploymentName::new("a")].current;
     write(&mut cluster, root(), changed("a", "9")).unwrap();
-    let back = Command::Rollback {
-        deployment: DeploymentName::new("a"),
-        to: Some(number),
-    };
+    let back = revert(DeploymentName::new("a"), Some(number));
     let tried = write(&mut cluster, token("dev"), back.clone());
     assert_eq!(code(tried), ErrorCode::PermissionDenied);
     write(&mut cluster, root(), back).unwrap();
@@ -333,10 +331,7 @@ fn any_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         (name(), "[a-z]").prop_map(|(name, hash)| changed(name.as_str(), &hash)),
         name().prop_map(|deployment| Command::Delete { deployment }),
-        name().prop_map(|deployment| Command::Rollback {
-            deployment,
-            to: None
-        }),
+        name().prop_map(|deployment| revert(deployment, None)),
         name().prop_map(|deployment| Command::ShowSecrets { deployment }),
         (name(), 0..5u32).prop_map(|(deployment, replicas)| Command::Scale {
             deployment,

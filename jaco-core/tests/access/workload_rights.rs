@@ -14,6 +14,7 @@ use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::time::Timestamp;
+use jaco_testkit::builders::revert;
 use jaco_testkit::builders::{Cluster, capacity, node_report, seen};
 
 use crate::support::Project;
@@ -105,10 +106,7 @@ fn prepare(cluster: &mut Cluster, word: &str, example: Command) -> Command {
     match word {
         "rollback" => {
             write(cluster, "all", manifests("", "")).unwrap();
-            Command::Rollback {
-                deployment,
-                to: Some(1),
-            }
+            revert(deployment, Some(1))
         }
         "scale" => Command::Scale {
             deployment,
@@ -302,10 +300,7 @@ fn limited_token_cannot_take_a_withdrawn_config_back() {
 
     write(&mut cluster, "all", manifests("", "")).unwrap();
 
-    let rollback = Command::Rollback {
-        deployment: DeploymentName::new("shop"),
-        to: Some(1),
-    };
+    let rollback = revert(DeploymentName::new("shop"), Some(1));
     for command in [mounting(), rollback] {
         let error = write(&mut cluster, "bound", command).unwrap_err();
         assert_eq!(error.code, ErrorCode::PermissionDenied, "{error}");

@@ -13,6 +13,7 @@ use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, Identity, NodeName, ServiceName};
 use jaco_core::log::{LogFollower, entries};
 use jaco_core::manifest::spec::{Placement, Protocol, PublishedPort};
+use jaco_testkit::builders::revert;
 use jaco_testkit::builders::{Cluster, bundle, deployment, service, try_command};
 use proptest::prelude::*;
 
@@ -88,10 +89,7 @@ fn perform(cluster: &mut Cluster, act: &Act) {
             });
         }
         Act::Rollback(name, to) => {
-            let _ = cluster.apply(Command::Rollback {
-                deployment: dep(name),
-                to: *to,
-            });
+            let _ = cluster.apply(revert(dep(name), *to));
         }
         Act::Token(n) => {
             let name = Identity::new(format!("t{n}"));
@@ -297,10 +295,7 @@ fn replica_254_of_a_network_is_rejected() {
 #[test]
 fn regression_rollback_without_target_is_rejected() {
     let mut cluster = Cluster::of(1);
-    let rollback = |name: &str| Command::Rollback {
-        deployment: name.into(),
-        to: None,
-    };
+    let rollback = |name: &str| revert(name.into(), None);
     let unknown = cluster.apply(rollback("nowhere")).unwrap_err();
     assert_eq!(unknown.code, ErrorCode::DeploymentNotFound);
     cluster

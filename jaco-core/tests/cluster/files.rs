@@ -13,6 +13,7 @@ use jaco_core::hash::sha256_hex;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind, MountSource};
 use jaco_core::time::Timestamp;
+use jaco_testkit::builders::revert;
 use jaco_testkit::builders::{Cluster, seen};
 
 use crate::support::{JACO, Project};
@@ -134,10 +135,7 @@ fn rollback_keeps_newest_secret_even_if_it_fails() {
     set(&mut cluster, FileKind::Secret, "api-key", "two");
     cluster.settle();
     let deployment = DeploymentName::new("shop");
-    cluster.must(Command::Rollback {
-        deployment,
-        to: Some(1),
-    });
+    cluster.must(revert(deployment, Some(1)));
     assert_eq!(secret(&cluster), sha256_hex(b"two"));
     cluster.settle();
 

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Bucket, Destination, SECRET_KEY};
-use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
 use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::cluster::state::Cluster as Formed;
+use jaco_core::cluster::volume_copies::STORE_PASSWORD;
+use jaco_core::cluster::volume_copies::{CopyStep, SnapshotStore};
 use jaco_core::id::{NodeName, ReceiverName};
 use jaco_core::members::keys::{
     CERTIFICATE_LIFETIME, HeldKeys, KeyAction, KeyStep, OwnKeys, Task, ca_name,
@@ -94,7 +95,7 @@ impl World {
             kind: ReceiverKind::Slack,
             address_sealed: "key-0:receiver ops".to_owned(),
         });
-        cluster.must(Command::Backups(BackupStep::Set(BackupPlan {
+        cluster.must(Command::VolumeCopies(CopyStep::SetStore(SnapshotStore {
             destination: Destination::Bucket(Bucket {
                 name: "backups".to_owned(),
                 folder: String::new(),
@@ -104,8 +105,7 @@ impl World {
                 access_key: "user".to_owned(),
                 secret_key_sealed: format!("key-0:{SECRET_KEY}"),
             }),
-            rhythm: Recurrence::Every(86_400),
-            keep: 7,
+            password_sealed: format!("key-0:{STORE_PASSWORD}"),
         })));
         let member = Member {
             trusted: vec!["ca-0\n".to_owned()],

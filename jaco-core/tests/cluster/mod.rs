@@ -1,7 +1,6 @@
 //! Integration tests of the module `jaco_core::cluster`.
 
 mod attempts_props;
-mod backups_props;
 mod claims_props;
 mod cluster_props;
 mod completed_writes;
@@ -21,3 +20,4 @@ mod shared_networks;
 mod traffic_props;
 mod usage_props;
 mod voters_props;
+mod way_back;

@@ -9,12 +9,14 @@ use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::update_action::UpdateAction;
-use jaco_core::deployments::rollouts::rollback_plan::{RollbackPlan, RollbackScope, plan};
+use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::deployments::view::history::history;
 use jaco_core::deployments::view::promotion::running_images;
+use jaco_core::deployments::way_back::plan::RollbackPlan;
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::notice::Notice;
 use jaco_core::status::verdict::verdict;
+use jaco_testkit::builders::revert;
 use jaco_testkit::builders::{Cluster, try_command};
 
 use crate::support::updates::{
@@ -37,16 +39,11 @@ services:
 ";
 
 fn planned(cluster: &Cluster, scope: RollbackScope) -> Option<RollbackPlan> {
-    plan(&cluster.state, &"shop".into(), None, scope).ok()
+    shop::rollback_plan(cluster, scope, None).ok()
 }
 
 fn begin_going_back(cluster: &mut Cluster) {
-    let RollbackPlan { from, to, .. } = planned(cluster, RollbackScope::Release).unwrap();
-
-    cluster.must(Command::SteerUpdate(
-        "shop".into(),
-        UpdateAction::RollBackRelease { from, to },
-    ));
+    cluster.must(shop::rollback(RollbackScope::Release, None));
 }
 
 fn go_back(cluster: &mut Cluster) {
@@ -75,10 +72,7 @@ fn slow_deploy_undoes_no_rollback_and_no_stop() {
     run(&mut cluster);
     read(&cluster).require_no_decision_since(&began).unwrap();
 
-    let rollback = Command::Rollback {
-        deployment: "shop".into(),
-        to: Some(1),
-    };
+    let rollback = revert("shop".into(), Some(1));
     for decision in [rollback, shop::scale("web", 0)] {
         let began = read(&cluster);
         cluster.must(decision);
@@ -120,12 +114,7 @@ fn previous_steps_back_through_the_releases_that_served() {
         run(&mut cluster);
     }
     let before_scale = Some(cluster.state.deployments["shop"].current - 1);
-    let plain = plan(
-        &cluster.state,
-        &"shop".into(),
-        before_scale,
-        RollbackScope::Revision,
-    );
+    let plain = shop::rollback_plan(&cluster, RollbackScope::Revision, before_scale);
     assert_eq!(plain.unwrap().notices[0], Notice::SameRelease);
 
     for image in ["app:2", "app:1"] {
@@ -529,21 +518,4 @@ fn restart_of_a_stopped_service_is_refused() {
     };
     assert!(shop::refusal(&cluster, &all).ends_with("run `jaco start shop`"));
     assert!(shop::refusal(&cluster, &shop::restart("web")).ends_with("`jaco start shop/web`"));
-}
-
-#[test]
-fn rollback_plan_names_a_route_that_it_weakens() {
-    let route = "routes: [{domain: shop.test, service: web, port: 80}]";
-    let restricted = &route.replace("80", "80, allow: [192.0.2.1]");
-
-    for (old, new, expected) in [
-        (route, restricted.as_str(), Some("shop.test")),
-        (restricted, route, None),
-    ] {
-        let mut cluster = shop::running(old, "services: {web: {image: a}}");
-        shop::apply(&mut cluster, new, "services: {web: {image: b}}").unwrap();
-
-        let plan = planned(&cluster, RollbackScope::Release).unwrap();
-        assert_eq!(plan.weakened_route.as_deref(), expected);
-    }
 }

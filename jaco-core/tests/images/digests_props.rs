@@ -1,9 +1,10 @@
 //! Digest pinning: a service runs the same image on all nodes until a new lookup is requested.
 
 use crate::support::texts;
+use jaco_testkit::builders::revert;
 use std::collections::{BTreeMap, BTreeSet};
 
-use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::cluster::ClusterState;
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
 use jaco_core::images::digests::{DigestLookup, DigestSource, images_to_look_up, missing, pin};
 use jaco_core::images::{Digest, LocalImage};
@@ -189,10 +190,7 @@ fn regression_rollback_restores_the_old_digest() {
     let second = deploy(2);
     assert_ne!(hashes(&first), hashes(&second));
     let name = DeploymentName::new("shop");
-    cluster.must(Command::Rollback {
-        deployment: name.clone(),
-        to: None,
-    });
+    cluster.must(revert(name.clone(), None));
     assert_eq!(cluster.state.deployments[&name].spec().as_ref(), &first);
 }
 

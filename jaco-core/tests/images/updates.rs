@@ -13,6 +13,7 @@ use jaco_core::images::digests::{self, DigestLookup};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::status::tag_checks::{TagWork, next_work};
 use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::revert;
 
 use crate::support::copies::set_store;
 use crate::support::updates::{details, end_hook, hooks, run};
@@ -190,10 +191,7 @@ fn image_that_was_rolled_back_stays_back() {
     shop.end_hooks(ReplicaState::Completed);
     assert_eq!(shop.digest("web"), "c");
 
-    shop.cluster.must(Command::Rollback {
-        deployment: "shop".into(),
-        to: Some(1),
-    });
+    shop.cluster.must(revert("shop".into(), Some(1)));
     run(&mut shop.cluster);
     for digest in ["c", "b"] {
         shop.publish(digest, 100);

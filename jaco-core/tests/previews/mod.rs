@@ -13,8 +13,8 @@ use jaco_core::cluster::{Applied, Command};
 use jaco_core::deployments::previews::{
     check_rehearsal, expiry, is_orphan, parent_notices, prepare,
 };
-use jaco_core::deployments::rollouts::rollback_plan as rollback;
-use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
+
+use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::deployments::rules::check_revision;
 use jaco_core::deployments::view::{previews, sources};
 use jaco_core::discovery::{DnsAnswer, QueryKind, Question};
@@ -444,12 +444,7 @@ fn rollback_names_the_previews_that_it_ends() {
     .unwrap();
     up(&mut cluster, "pr-1").unwrap();
 
-    let plan = rollback::plan(
-        &cluster.state,
-        &"shop".into(),
-        Some(1),
-        RollbackScope::Release,
-    );
+    let plan = shop::rollback_plan(&cluster, RollbackScope::Release, Some(1));
     assert!(
         texts(&plan.unwrap().notices)
             .concat()

@@ -12,6 +12,7 @@ use jaco_core::node::containers::report::{LocalReportInputs, changes};
 use jaco_core::node::containers::{desired, diff};
 use jaco_core::notice::Notice;
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer};
+use jaco_testkit::builders::revert;
 use jaco_testkit::builders::{Cluster, seen};
 
 use crate::support::updates::{
@@ -58,10 +59,7 @@ fn running_command(cluster: &Cluster) -> String {
 }
 
 fn rollback(to: u64) -> Command {
-    Command::Rollback {
-        deployment: "shop".into(),
-        to: Some(to),
-    }
+    revert("shop".into(), Some(to))
 }
 
 #[test]

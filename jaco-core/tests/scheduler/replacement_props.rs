@@ -13,6 +13,7 @@ use jaco_core::manifest::spec::{
     ServiceSpec, VolumeSpec,
 };
 use jaco_core::node::containers::replacement;
+use jaco_testkit::builders::revert;
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 
 fn of(cluster: &Cluster) -> &Deployment {
@@ -251,10 +252,7 @@ fn rollback_to_a_job_stops_the_service_that_replaced_it() {
         .deploy(deployment("d", [("migrate", service(1, "b"))]))
         .unwrap();
     cluster.settle();
-    cluster.must(Command::Rollback {
-        deployment: "d".into(),
-        to: None,
-    });
+    cluster.must(revert("d".into(), None));
     cluster.settle();
 
     let left = replicas(&cluster, "migrate");
@@ -273,10 +271,7 @@ fn rollback_lets_a_running_job_finish() {
         .clone();
     report(&mut cluster, seen(&job, ReplicaState::Running));
     let deployment = DeploymentName::new("d");
-    cluster.must(Command::Rollback {
-        deployment,
-        to: None,
-    });
+    cluster.must(revert(deployment, None));
     plan(&mut cluster);
     assert_eq!(cluster.state.replica(&job.id).unwrap().phase, Phase::Active);
     report(&mut cluster, seen(&job, ReplicaState::Completed));

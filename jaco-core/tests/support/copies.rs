@@ -10,6 +10,7 @@ use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyFinding, CopyStep, SnapshotStore, StandbyCopy, Transfer, VolumeSnapshot,
 };
 use jaco_core::cluster::volumes::VolumeId;
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackTarget};
 use jaco_core::cluster::{Applied, Command};
 use jaco_core::id::NodeName;
 use jaco_core::volumes::tasks::{CopyWork, due};
@@ -45,6 +46,16 @@ pub fn snapshot(id: &str, cluster: &Cluster) -> VolumeSnapshot {
         migrations: cluster.state.migration_marks(&"shop".into(), VOLUME),
         ..VolumeSnapshot::default()
     }
+}
+
+/// Returns the command that restores volumes of `shop` under its current release.
+pub fn restoring(transfers: Vec<Transfer>) -> Command {
+    let target = RollbackTarget::Backup {
+        transfers,
+        release: None,
+    };
+
+    Command::go_back(RollbackOrder::of("shop".into(), target))
 }
 
 pub fn set_store(cluster: &mut Cluster) {

@@ -7,9 +7,10 @@ use std::time::Duration;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::{Phase, Replica, ReplicaState};
 use jaco_core::cluster::node::NodeCondition;
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
 use jaco_core::cluster::{Applied, Command, Proposal};
-use jaco_core::deployments::rollouts::rollback_plan as rollback;
-use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
+use jaco_core::deployments::way_back::plan::{RollbackPlan, describe};
+use jaco_core::error::Error;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::NodeName;
 use jaco_core::manifest::spec::FileKind;
@@ -153,8 +154,22 @@ pub fn set_secret(cluster: &mut Cluster, value: &str) {
 
 /// Returns the revision that `jaco rollback` restores.
 pub fn rollback_target(cluster: &Cluster, deployment: &str) -> u64 {
-    let scope = RollbackScope::Release;
-    let plan = rollback::plan(&cluster.state, &deployment.into(), None, scope);
+    let order = RollbackOrder::new(deployment.into(), RollbackScope::Release, None);
 
-    plan.unwrap().to
+    describe(&cluster.state, &order).unwrap().to
+}
+
+pub fn rollback(scope: RollbackScope, to: Option<u64>) -> Command {
+    Command::go_back(RollbackOrder::new("shop".into(), scope, to))
+}
+
+pub fn rollback_plan(
+    cluster: &Cluster,
+    scope: RollbackScope,
+    to: Option<u64>,
+) -> Result<RollbackPlan, Error> {
+    describe(
+        &cluster.state,
+        &RollbackOrder::new("shop".into(), scope, to),
+    )
 }

@@ -26,8 +26,6 @@ fn receipts_keep_their_released_json() {
     check::<NetworkRemoved>(&json!({"name": "a", "removed": true}));
     check::<RegistryLoggedIn>(&json!({"registry": "ghcr.io"}));
     check::<RegistryLoggedOut>(&json!({"registry": "ghcr.io", "removed": true}));
-    check::<BackupScheduleSet>(&json!({"destination": "/backups", "shared": true}));
-    check::<BackupScheduleRemoved>(&json!({"removed": true}));
     check::<DeploymentDeleting>(&json!({"deleting": true, "deployment": "shop"}));
     check::<RunStarted>(&json!({"replica": "shop-job-1"}));
     check::<CertificateOrdering>(&json!({"domain": "a.example", "ordering": true}));

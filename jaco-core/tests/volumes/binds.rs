@@ -1,9 +1,9 @@
 //! Relative binds that are nested, or that are data because a container can write to them.
 
-use jaco_core::cluster::Command;
 use jaco_core::cluster::queries::volume_users::volume_users;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::revert;
 
 use crate::support::JACO;
 use crate::support::binds::{apply, compose, deploy, deploy_with, drain, run};
@@ -131,10 +131,7 @@ fn bind_keeps_its_data_volume_after_a_rollback() {
         node: only(&cluster, "a").node,
     };
 
-    let rollback = Command::Rollback {
-        deployment: "shop".into(),
-        to: None,
-    };
+    let rollback = revert("shop".into(), None);
     run(&mut cluster, rollback);
     drain(&mut cluster, &id.node, true);
 

@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use jaco_core::cluster::copy_delays::{CopyDelay, CopyPurpose};
-use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volume_copies::{CopyEvent, TransferStage};
 use jaco_core::status::verdict::verdict;
-use jaco_core::volumes::restores::RestoreOptions;
 use jaco_testkit::builders::Cluster;
 
 use super::undo::{COMPOSE, SETTINGS, end_stage, migrated};
 use crate::support::copies::{VOLUME, report, transfer};
-use crate::support::updates::{act, deployed, run, serving, update};
+use crate::support::updates::{deployed, run, serving, update};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -44,11 +42,7 @@ fn messages(cluster: &Cluster) -> String {
 /// Returns a cluster whose database is stopped for a restore.
 fn stopped() -> Cluster {
     let mut cluster = migrated();
-    act(
-        &mut cluster,
-        UpdateAction::RollBackData(1, RestoreOptions::default()),
-    )
-    .unwrap();
+    super::undo::undo(&mut cluster, 1).unwrap();
     end_stage(&mut cluster, None);
 
     assert_eq!(transfer(&cluster).unwrap().1.stage, TransferStage::Stopping);

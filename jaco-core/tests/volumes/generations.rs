@@ -1,6 +1,6 @@
 //! A volume that has gone backwards is found by its mark or by the store, and no other is.
 
-use jaco_core::cluster::Command;
+use crate::support::copies::restoring;
 use jaco_core::cluster::volume_copies::{CopyFinding, VolumeSnapshot};
 use jaco_core::id::NodeName;
 use jaco_core::time::Timestamp;
@@ -117,13 +117,13 @@ fn restored_volume_is_as_old_as_its_operator_wants() {
     let snapshots = [(VOLUME.to_owned(), snapshot("backup", &cluster))].into();
     let receipt = later_receipt(&mut cluster);
 
-    let step = plan_restore(
+    let transfers = plan_restore(
         &cluster.state,
         cluster.state.deployments["shop"].spec(),
         &snapshots,
         None,
     );
-    cluster.must(Command::VolumeCopies(step.unwrap()));
+    cluster.must(restoring(transfers.unwrap()));
     complete(&mut cluster);
     assert_eq!(
         VolumeLedger::default().record_receipt(&cluster.state, &volume(), &receipt),

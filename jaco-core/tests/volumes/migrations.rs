@@ -7,6 +7,7 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed, Running};
 use jaco_core::cluster::migrations::MigrationMarks;
 use jaco_core::cluster::volume_copies::{CopyStep, Transfer, TransferKind, TransferStage};
+use jaco_testkit::builders::revert;
 
 use jaco_core::volumes::restores::RestoreOptions;
 use jaco_testkit::builders::{Cluster, seen};
@@ -47,6 +48,7 @@ fn restore_data_of(cluster: &mut Cluster, marks: MigrationMarks) {
         failure: None,
         options: RestoreOptions::default(),
         sources: BTreeMap::new(),
+        origin: None,
     };
 
     cluster.must(Command::VolumeCopies(CopyStep::Begin {
@@ -59,10 +61,7 @@ fn restore_data_of(cluster: &mut Cluster, marks: MigrationMarks) {
 }
 
 fn roll_back(cluster: &mut Cluster, to: u64) {
-    cluster.must(Command::Rollback {
-        deployment: "shop".into(),
-        to: Some(to),
-    });
+    cluster.must(revert("shop".into(), Some(to)));
     run(cluster);
 }
 

@@ -14,6 +14,7 @@ use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::NodeName;
 use jaco_core::volumes::transfers::{plan_move, plan_promotion, plan_restore};
 use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::revert;
 use proptest::prelude::*;
 
 use crate::support::copies::{report, snapshot, succeed_until, wanted};
@@ -91,10 +92,7 @@ impl World {
                 shop::apply(cluster, "", &format!("services:{services}{DATABASE}")).unwrap();
             }
             // Either is refused or has no effect if it asks for what runs.
-            Action::RollBack => drop(cluster.apply(Command::Rollback {
-                deployment: "shop".into(),
-                to: Some(1),
-            })),
+            Action::RollBack => drop(cluster.apply(revert("shop".into(), Some(1)))),
             Action::Scale(replicas) => drop(cluster.apply(shop::scale("web", replicas))),
             Action::Copy => self.copy(),
             Action::Move => {
@@ -113,8 +111,11 @@ impl World {
                 }
 
                 let spec = cluster.state.deployments["shop"].spec();
-                let step = plan_restore(&cluster.state, spec, &chosen, None).unwrap();
-                self.transfer(step);
+                let transfers = plan_restore(&cluster.state, spec, &chosen, None).unwrap();
+                self.transfer(CopyStep::Begin {
+                    deployment: "shop".into(),
+                    transfers,
+                });
                 self.standby = None;
             }
             Action::Import(index) => {

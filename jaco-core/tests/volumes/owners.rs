@@ -21,6 +21,7 @@ use jaco_core::volumes::standby::owned_leases;
 use jaco_core::volumes::tasks::{CopyWork, due};
 use jaco_core::volumes::transfers::plan_move;
 use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::revert;
 
 use crate::support::Project;
 use crate::support::copies::{COMPOSE, VOLUME, volume, wait, wanted, with_store};
@@ -85,10 +86,7 @@ fn scale_and_rollback_grant_no_new_rights() {
     cluster.must(scale("web", 2));
     assert_eq!(granted(&cluster.state, &"shop".into()), Granted::NONE);
 
-    cluster.must(Command::Rollback {
-        deployment: "shop".into(),
-        to: Some(1),
-    });
+    cluster.must(revert("shop".into(), Some(1)));
     assert_eq!(granted(&cluster.state, &"shop".into()), Granted::NONE);
     assert_eq!(granted(&cluster.state, &"gone".into()), Granted::NONE);
 }

@@ -1,5 +1,6 @@
 //! A restore chooses a good backup, and names everything that it or the backups leave out.
 
+use crate::support::copies::restoring;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::deployment::{Phase, ReplicaState};
@@ -65,7 +66,7 @@ fn restore(
     let chosen = choose(state, history, request)?;
     let plan = plan(state, state.deployments["shop"].spec(), chosen, request)?;
 
-    cluster.must(Command::VolumeCopies(plan.step));
+    cluster.must(restoring(plan.transfers));
     Ok(texts(&plan.notices).join("\n"))
 }
 
@@ -113,7 +114,7 @@ fn renamed_volume_gets_a_snapshot_of_its_old_name() {
     let history = history(&mut cluster, "jaco_shop_old", &["before"]);
 
     let mut request = by_id("before");
-    request.options.skips_save = true;
+    request.terms.options.skips_save = true;
     restore(&mut cluster, &history, &request).unwrap();
 
     let (_, transfer) = transfer(&cluster).unwrap();
@@ -361,7 +362,7 @@ fn restore_keeps_the_newer_standby_copy_of_a_lost_volume() {
         let refusal = restore(&mut cluster, &history, &request).unwrap_err();
         assert!(refusal.message.contains("promote shop/db"), "{refusal}");
 
-        request.options.skips_save = true;
+        request.terms.options.skips_save = true;
         restore(&mut cluster, &history, &request).unwrap();
     }
 }

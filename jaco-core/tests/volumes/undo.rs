@@ -2,22 +2,23 @@
 
 use std::time::Duration;
 
+use jaco_core::cluster::Applied;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind, CopyStep};
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
 use jaco_core::deployments::rollouts::report as rollout;
-use jaco_core::deployments::rollouts::rollback_plan::{RollbackScope, plan};
 use jaco_core::volumes::backups::plan_refill;
-use jaco_core::volumes::restores::RestoreOptions;
 use jaco_core::volumes::snapshots::{Retention, revision_of_data};
 use jaco_core::volumes::store::{StoreContents, StoreRequest, StoreSettings};
 use jaco_core::volumes::tasks::{self, CopyWork};
 use jaco_core::volumes::undo::expired;
 use jaco_core::volumes::view::volume_copies::StoreReceipt;
 use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::revert;
 
 use crate::support::copies::{VOLUME, complete, report, set_store, snapshot, transfer};
 use crate::support::updates::{
@@ -60,8 +61,15 @@ pub(super) fn end_stage(cluster: &mut Cluster, error: Option<&str>) {
     run(cluster);
 }
 
-fn undo(to: u64) -> UpdateAction {
-    UpdateAction::RollBackData(to, RestoreOptions::default())
+pub(super) fn go_back(cluster: &mut Cluster, command: Command) -> Applied {
+    let applied = cluster.apply(command);
+
+    run(cluster);
+    applied
+}
+
+pub(super) fn undo(cluster: &mut Cluster, to: u64) -> Applied {
+    go_back(cluster, shop::rollback(RollbackScope::Data, Some(to)))
 }
 
 pub(super) fn migrated() -> Cluster {
@@ -78,9 +86,9 @@ pub(super) fn migrated() -> Cluster {
 #[test]
 fn rollback_restores_the_data_between_the_two_versions() {
     let mut cluster = migrated();
-    assert!(act(&mut cluster, undo(2)).is_err());
+    assert!(undo(&mut cluster, 2).is_err());
 
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
     assert_eq!(transfer(&cluster).unwrap().1.snapshots[VOLUME], "update");
     assert_eq!(serving(&cluster, "web"), ["app:2"]);
     assert!(shop::apply(&mut cluster, SETTINGS, COMPOSE).is_err());
@@ -93,10 +101,7 @@ fn rollback_restores_the_data_between_the_two_versions() {
     assert_eq!(serving(&cluster, "web"), ["app:1"]);
     assert_eq!(outcome(&cluster), WaitOutcome::Steady);
 
-    cluster.must(Command::Rollback {
-        deployment: "shop".into(),
-        to: Some(2),
-    });
+    cluster.must(revert("shop".into(), Some(2)));
     run(&mut cluster);
     assert!(hooks(&cluster).is_empty());
     back_up(&mut cluster, "again", u64::MAX);
@@ -119,7 +124,7 @@ fn runs_end_before_their_data_is_replaced() {
     run(&mut cluster);
     let [report] = hooks(&cluster).try_into().unwrap();
 
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
     end_stage(&mut cluster, None);
     assert!(cluster.state.replica(&report.id).is_err());
 }
@@ -148,14 +153,14 @@ fn data_from_before_a_new_secret_is_verified() {
     back_up(&mut cluster, "secret", u64::MAX);
     pass_hooks(&mut cluster);
 
-    let planned = plan(&cluster.state, &"shop".into(), Some(1), RollbackScope::Data).unwrap();
+    let planned = shop::rollback_plan(&cluster, RollbackScope::Data, Some(1)).unwrap();
     assert!(
         texts(&planned.notices)
             .concat()
             .contains("variables of web have changed")
     );
 
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
     for _ in 0..3 {
         end_stage(&mut cluster, None);
     }
@@ -173,7 +178,7 @@ fn damaged_snapshot_leaves_the_new_version_running() {
     let mut cluster = migrated();
     let web = shop::only(&cluster, "web").id;
 
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
     end_stage(&mut cluster, Some("damaged"));
 
     assert_eq!(shop::only(&cluster, "web").id, web);
@@ -292,7 +297,7 @@ fn failed_undo(stages: usize) -> Cluster {
     run(&mut cluster);
     end_hook(&mut cluster, Completed);
 
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
     for _ in 0..stages {
         end_stage(&mut cluster, None);
     }
@@ -318,7 +323,7 @@ fn no_version_starts_on_half_restored_data() {
             stages > 1
         );
 
-        act(&mut cluster, undo(1)).unwrap();
+        undo(&mut cluster, 1).unwrap();
         while transfer(&cluster).is_some() {
             end_stage(&mut cluster, None);
         }
@@ -331,10 +336,7 @@ fn half_restored_data_blocks_revisions_until_an_abort() {
     let mut cluster = failed_undo(3);
     let compose = COMPOSE.replace("TAG", "3");
     let assert_blocked = |cluster: &mut Cluster| {
-        let rollback = Command::Rollback {
-            deployment: "shop".into(),
-            to: Some(2),
-        };
+        let rollback = revert("shop".into(), Some(2));
         let refused = cluster.apply(rollback).unwrap_err();
 
         assert!(refused.message.contains("--data --to 1"), "{refused}");
@@ -350,7 +352,7 @@ fn half_restored_data_blocks_revisions_until_an_abort() {
     cluster.must(shop::scale("web", 2));
     assert_blocked(&mut cluster);
 
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
     end_stage(&mut cluster, Some("the store is down"));
     assert_blocked(&mut cluster);
 
@@ -362,12 +364,9 @@ fn half_restored_data_blocks_revisions_until_an_abort() {
 #[test]
 fn rollback_can_do_without_a_writable_store() {
     let mut cluster = migrated();
-    let risks = RestoreOptions {
-        skips_save: true,
-        ..RestoreOptions::default()
-    };
-
-    act(&mut cluster, UpdateAction::RollBackData(1, risks)).unwrap();
+    let mut order = RollbackOrder::new("shop".into(), RollbackScope::Data, Some(1));
+    order.terms.options.skips_save = true;
+    go_back(&mut cluster, Command::go_back(order)).unwrap();
 
     let (_, transfer) = transfer(&cluster).unwrap();
     let options = transfer.options;
@@ -375,7 +374,7 @@ fn rollback_can_do_without_a_writable_store() {
 }
 
 fn default_undo(cluster: &Cluster) -> Result<u64, String> {
-    let planned = plan(&cluster.state, &"shop".into(), None, RollbackScope::Data);
+    let planned = shop::rollback_plan(cluster, RollbackScope::Data, None);
 
     planned.map(|plan| plan.to).map_err(|error| error.message)
 }
@@ -395,7 +394,7 @@ fn first_snapshot_outlasts_any_number_of_retries() {
             .unwrap_err()
             .contains("`--to 1` for the data from before")
     );
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
     assert_eq!(transfer(&cluster).unwrap().1.snapshots[VOLUME], "attempt-0");
 }
 
@@ -409,7 +408,7 @@ fn undo_starts_a_service_that_was_stopped_for_the_update() {
     end_hook(&mut cluster, Completed);
 
     let to = default_undo(&cluster).unwrap();
-    act(&mut cluster, undo(to)).unwrap();
+    undo(&mut cluster, to).unwrap();
     complete(&mut cluster);
     run(&mut cluster);
     assert_eq!(serving(&cluster, "web"), ["app:1"]);
@@ -424,7 +423,7 @@ fn undo_leaves_a_stopped_worker_stopped() {
     end_hook(&mut cluster, Completed);
     cluster.must(shop::scale("worker", 0));
 
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
     complete(&mut cluster);
     run(&mut cluster);
     assert_eq!(serving(&cluster, "web"), ["app:1"]);
@@ -434,9 +433,9 @@ fn undo_leaves_a_stopped_worker_stopped() {
 #[test]
 fn snapshot_after_a_plain_rollback_is_not_the_default() {
     let mut cluster = migrated();
-    act(
+    go_back(
         &mut cluster,
-        UpdateAction::RollBackRelease { from: 2, to: 1 },
+        shop::rollback(RollbackScope::Release, Some(1)),
     )
     .unwrap();
     update(&mut cluster, SETTINGS, COMPOSE, 2);
@@ -456,12 +455,12 @@ fn snapshot_after_a_plain_rollback_is_not_the_default() {
 #[test]
 fn restored_snapshot_is_no_longer_the_default() {
     let mut cluster = migrated();
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
     complete(&mut cluster);
     run(&mut cluster);
 
     assert!(default_undo(&cluster).unwrap_err().starts_with("pass --to"));
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
 }
 
 #[test]
@@ -508,7 +507,7 @@ fn undo_leaves_a_stopped_site_stopped() {
     }
     run(&mut cluster);
 
-    act(&mut cluster, undo(1)).unwrap();
+    undo(&mut cluster, 1).unwrap();
     complete(&mut cluster);
     run(&mut cluster);
     assert!(serving(&cluster, "web").is_empty());
@@ -564,6 +563,6 @@ fn hotfix_skips_the_snapshot_even_of_a_waiting_revision() {
 
         end_hook(&mut cluster, Completed);
         assert_eq!(serving(&cluster, "web"), [format!("app:{tag}")]);
-        assert!(act(&mut cluster, undo(1)).is_err());
+        assert!(undo(&mut cluster, 1).is_err());
     }
 }

@@ -14,6 +14,7 @@ use jaco_core::volumes::places::{VolumePlace, mark_filled};
 use jaco_core::volumes::transfers::without_snapshot;
 use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::{Wanted, destination, find, is_being_released};
+use jaco_testkit::builders::revert;
 use jaco_testkit::builders::{Cluster, data_mount, deployment, service};
 use proptest::prelude::*;
 
@@ -93,10 +94,7 @@ fn perform(cluster: &mut Cluster, event: &Event) {
             service: ServiceName::new("db"),
             replicas: *replicas,
         },
-        Event::Rollback => Command::Rollback {
-            deployment: name(),
-            to: None,
-        },
+        Event::Rollback => revert(name(), None),
         Event::Delete => Command::Delete { deployment: name() },
         Event::Drain { node: it, drain } => Command::NodeDrain {
             node: node(*it),

@@ -1,9 +1,9 @@
 //! A move or a restore does not spoil the way back from the update that follows it.
 
-use jaco_core::cluster::Command;
+use crate::support::copies::restoring;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
-use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volume_copies::TransferStage;
+use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::volumes::restores::{RestoreRequest, choose, plan};
 use jaco_core::volumes::snapshots::SnapshotChoice;
 use jaco_core::volumes::store::SnapshotHistory;
@@ -13,7 +13,7 @@ use crate::support::copies::{
     VOLUME, begin_move, set_store, snapshot, succeed_until, wait, wanted,
 };
 use crate::support::shop::{self, observe, only};
-use crate::support::updates::{act, run, run_nodes, update};
+use crate::support::updates::{run, run_nodes, update};
 
 const NO_SNAPSHOTS: &str = "backup: {on_update: false}";
 const DB: &str = "services: {db: {image: 'db:TAG', volumes: ['db:/db']}}\nvolumes: {db: {}}";
@@ -76,17 +76,13 @@ fn rollback_runs_the_job_that_a_restore_has_undone() {
     let chosen = choose(&cluster.state, &history, &request).unwrap();
     let spec = cluster.state.deployments["shop"].spec();
     let restore = plan(&cluster.state, spec, chosen, &request).unwrap();
-    cluster.must(Command::VolumeCopies(restore.step));
+    cluster.must(restoring(restore.transfers));
     succeed_until(&mut cluster, None);
 
     // Release 3 replaces the job while that still waits for the database.
     apply(&mut cluster, MIGRATED, "3");
     cluster.schedule();
-    act(
-        &mut cluster,
-        UpdateAction::RollBackRelease { from: 3, to: 2 },
-    )
-    .unwrap();
+    cluster.must(shop::rollback(RollbackScope::Release, Some(2)));
     run(&mut cluster);
 
     let job = only(&cluster, "migrate");

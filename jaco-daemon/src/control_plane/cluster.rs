@@ -6,8 +6,6 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::Caller;
-use jaco_core::cluster::backup::destination::{Destination, SECRET_KEY};
-use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep};
 use jaco_core::cluster::certs::{ImportedCertificate, imported_key_name};
 use jaco_core::cluster::command::{ClusterInit, NewNode};
 use jaco_core::cluster::registry_logins::RegistryName;
@@ -300,32 +298,6 @@ impl ClusterCalls for LocalControlPlane {
             membership,
             caller,
         }))
-    }
-
-    async fn schedule_backups(
-        &self,
-        caller: &Caller,
-        mut plan: BackupPlan,
-        secret_key: Secret,
-    ) -> Result<(), Error> {
-        let membership = self.require_member()?;
-        plan.check()?;
-
-        if let Destination::Bucket(bucket) = &mut plan.destination {
-            let sealer = &membership.sealer;
-            bucket.secret_key_sealed = hex(&sealer.seal(SECRET_KEY, secret_key.as_bytes()));
-        }
-
-        let tried = membership.backups.check(&plan.destination).await;
-        tried.map_err(|reason| {
-            let node = self.node();
-            let destination = &plan.destination;
-            let message = format!("{node} cannot write backups to {destination}: {reason}");
-            Error::new(ErrorCode::ValidationFailed, message).with("field", "destination")
-        })?;
-
-        let command = Command::Backups(BackupStep::Set(plan));
-        membership.write(caller, command).await.map(drop)
     }
 
     async fn leave_fork(&self) -> Result<(), Error> {

@@ -127,6 +127,9 @@ impl DeploymentCalls for LocalControlPlane {
             let notices = inheritance::arrange(&seen, &mut bundle, &mut spec)?;
             if is_stored {
                 rules::keep_open_routes(&seen, &bundle, &mut spec);
+
+                // A rollback may have given these files settings that they lack.
+                spec.keep_settings_of(seen.deployment(&spec.name)?.spec())?;
             }
             Ok((bundle, spec, notices))
         };

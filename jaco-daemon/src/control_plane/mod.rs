@@ -11,6 +11,7 @@ mod layer_pushes;
 mod notify;
 mod one_off;
 mod rehearsals;
+mod restores;
 mod snapshots;
 mod state;
 mod volumes;

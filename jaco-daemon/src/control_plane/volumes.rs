@@ -10,11 +10,11 @@ use jaco_core::cluster::queries::volume_users::{external_users, volume_users};
 use jaco_core::cluster::volumes::VolumeSource;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, split_sibling};
 use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::deployments::way_back::plan::RollbackPlan;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, NodeName};
 use jaco_core::manifest::spec::{DeploymentSpec, VolumeSpec};
 use jaco_core::node::containers;
-use jaco_core::notice::Notice;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::{BackupOptions, StateCalls, VolumeCalls};
 use jaco_core::ports::volume_store::{LocalVolume, NodeVolumes};
@@ -22,7 +22,9 @@ use jaco_core::secret::Secret;
 use jaco_core::use_cases::recovery::may_export_alone;
 use jaco_core::volumes::cluster_restore::RestoreOrder;
 use jaco_core::volumes::removal::{self, VolumeRemoval};
+use jaco_core::volumes::restores;
 use jaco_core::volumes::restores::{RestoreRequest, check_import};
+use jaco_core::volumes::snapshots::SnapshotChoice;
 use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
 use jaco_core::volumes::view::recovery::{ClusterRestore, StoreListing};
 use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
@@ -79,6 +81,10 @@ impl VolumeCalls for LocalControlPlane {
         options: BackupOptions,
     ) -> Result<Box<dyn Archive>, Error> {
         let (id, archive) = match self.state(true).await {
+            state if let Some(choice) = &options.snapshot => {
+                let (id, archive) = self.read_backup(caller, &*state?, wanted, choice).await?;
+                (id, Ok(archive))
+            }
             Err(failure) if may_export_alone(caller, &failure) => {
                 let id = self.find_local(wanted).await?.ok_or(failure)?;
                 tracing::warn!(
@@ -182,16 +188,37 @@ impl VolumeCalls for LocalControlPlane {
         &self,
         caller: &Caller,
         request: &RestoreRequest,
-    ) -> Result<Vec<Notice>, Error> {
-        if request.wanted.key.is_empty() {
-            self.restore_all(caller, request).await
-        } else {
-            self.restore_one(caller, request).await
-        }
+    ) -> Result<RollbackPlan, Error> {
+        self.restore(caller, request).await
     }
 }
 
 impl LocalControlPlane {
+    /// Unpacks a backup on this node, and returns it as an archive.
+    async fn read_backup(
+        &self,
+        caller: &Caller,
+        state: &ClusterState,
+        wanted: &Wanted,
+        choice: &SnapshotChoice,
+    ) -> Result<(VolumeId, Box<dyn Archive>), Error> {
+        let name = &wanted.deployment;
+        let history = self.snapshot_history(name).await?;
+        let (volume, snapshot) = restores::of_volume(state, &history, wanted, choice)?;
+
+        let membership = self.require_member()?;
+        let id = VolumeId::new(name, &volume, &self.node());
+        let audit = Command::Volume {
+            id: id.clone(),
+            access: VolumeAccess::Backup,
+        };
+        membership.write(caller, audit).await?;
+
+        let store = membership.store.open(name)?;
+        let archive = membership.volumes.export_backup(&id, store, snapshot.id);
+        Ok((id.clone(), archive.await))
+    }
+
     /// Finds a volume, and returns it if this node has it.
     async fn find_local(&self, wanted: &Wanted) -> Result<Option<VolumeId>, Error> {
         let state = self.state(false).await?;

@@ -35,7 +35,6 @@
 //! 2.
 
 mod audit;
-mod backups;
 mod blobs;
 mod cert_demand;
 mod cert_records;
@@ -494,12 +493,6 @@ fn start_storage_loops(supervisor: &Arc<Supervisor>, storage: &MemberStorage) {
         synced: None,
     };
     supervisor.spawn_loop(member, blob);
-
-    let backup = backups::BackupLoop {
-        member: member.clone(),
-        backups: Arc::clone(&storage.backups),
-    };
-    supervisor.spawn_loop(member, backup);
 }
 
 fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage: &MemberStorage) {

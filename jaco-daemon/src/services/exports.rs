@@ -1,4 +1,4 @@
-//! Exports a volume that is in use, without a pause that depends on the client's speed.
+//! Exports a backup, or a volume in use without a pause that depends on the client's speed.
 //!
 //! A worker takes a snapshot into a temporary repository, as for a backup. Another unpacks it into
 //! a scratch volume, from which the client reads. After a crash, the sweep of the repositories and
@@ -37,6 +37,15 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// A result of [`Archive::next`].
 type NextChunk = Option<Result<Vec<u8>, String>>;
 
+/// The data that an export reads.
+pub(super) enum ExportSource {
+    Volume,
+    Backup {
+        store: DeploymentRepositories,
+        snapshot: String,
+    },
+}
+
 /// One export of a volume.
 pub(super) struct SnapshotExport {
     pub(super) member: LocalMember,
@@ -50,12 +59,12 @@ pub(super) struct SnapshotExport {
 
 impl SnapshotExport {
     /// Returns the archive at once, since the snapshot can take longer than a call may.
-    pub(super) fn start(self) -> Box<dyn Archive> {
+    pub(super) fn start(self, source: ExportSource) -> Box<dyn Archive> {
         let (sender, chunks) = mpsc::channel(1);
 
         Arc::clone(&self.member.executor).spawn(Box::pin(async move {
             let scratch = self.helpers.scratch(&self.volume);
-            let sent = self.send(&scratch, &sender).await;
+            let sent = self.send(source, &scratch, &sender).await;
             let _ = sender.send(sent.err().map(Err)).await;
 
             while let Err(error) = self.helpers.discard(&scratch.engine_name).await {
@@ -66,20 +75,19 @@ impl SnapshotExport {
         Box::new(ExportedChunks(Some(chunks)))
     }
 
-    async fn send(&self, scratch: &VolumeSpec, to: &mpsc::Sender<NextChunk>) -> Result<(), String> {
-        let watch = CopyWatch {
-            member: &self.member,
-            deployment: &self.id.deployment,
-            volumes: [self.id.volume.clone()].into(),
-            purpose: CopyPurpose::Export,
-        };
-        let copied = self
-            .repositories
-            .with_export(watch.run(self.copy_to(scratch)))
-            .await;
-        copied.map_err(|error| {
-            format!("cannot take a snapshot: {error}; pass --live to export without one")
-        })?;
+    async fn send(
+        &self,
+        source: ExportSource,
+        scratch: &VolumeSpec,
+        to: &mpsc::Sender<NextChunk>,
+    ) -> Result<(), String> {
+        match source {
+            ExportSource::Volume => self.capture(scratch).await?,
+            ExportSource::Backup { store, snapshot } => self
+                .unpack(&store, &self.id.volume, snapshot, scratch)
+                .await
+                .map_err(|error| format!("cannot unpack the backup: {error}"))?,
+        }
 
         let archive = self.store.read(&scratch.engine_name).await;
         let mut archive = archive.map_err(|error| error.to_string())?;
@@ -89,11 +97,30 @@ impl SnapshotExport {
         Ok(())
     }
 
+    async fn capture(&self, scratch: &VolumeSpec) -> Result<(), String> {
+        let watch = CopyWatch {
+            member: &self.member,
+            deployment: &self.id.deployment,
+            volumes: [self.id.volume.clone()].into(),
+            purpose: CopyPurpose::Export,
+        };
+
+        let copied = self
+            .repositories
+            .with_export(watch.run(self.copy_to(scratch)));
+        copied.await.map_err(|error| {
+            format!("cannot take a snapshot: {error}; pass --live to export without one")
+        })
+    }
+
     async fn copy_to(&self, scratch: &VolumeSpec) -> Result<(), CopyError> {
         let files = Arc::clone(&self.repositories);
         let repositories = DeploymentRepositories::on_node(&self.member, files, &EXPORTS.into());
 
-        let mut worker = self.helpers.worker(&mounts(&self.volume, false)).await?;
+        let mut worker = self
+            .helpers
+            .worker(&mounts(NAME, &self.volume, false))
+            .await?;
         let capture = PausedCapture {
             member: &self.member,
             pauses: &self.pauses,
@@ -117,17 +144,30 @@ impl SnapshotExport {
             .await?;
         worker.close().await;
 
-        let restore = WorkerJob::Restore(committed.snapshots.pop().unwrap_or_default().id);
-        let mut worker = self.helpers.worker(&mounts(scratch, true)).await?;
-        let restored = repositories.perform(&mut *worker, NAME, restore).await;
+        let snapshot = committed.snapshots.pop().unwrap_or_default().id;
+        self.unpack(&repositories, NAME, snapshot, scratch).await
+    }
+
+    async fn unpack(
+        &self,
+        repositories: &DeploymentRepositories,
+        name: &str,
+        snapshot: String,
+        scratch: &VolumeSpec,
+    ) -> Result<(), CopyError> {
+        let mut worker = self.helpers.worker(&mounts(name, scratch, true)).await?;
+        let restored = repositories
+            .perform(&mut *worker, name, WorkerJob::Restore(snapshot))
+            .await;
+
         worker.close().await;
         restored.map(drop)
     }
 }
 
-fn mounts(volume: &VolumeSpec, is_writable: bool) -> WorkerMounts {
+fn mounts(name: &str, volume: &VolumeSpec, is_writable: bool) -> WorkerMounts {
     WorkerMounts {
-        volumes: [(NAME.to_owned(), volume.clone())].into(),
+        volumes: [(name.to_owned(), volume.clone())].into(),
         // The volume may have been adopted, and has no labels then.
         granted: Granted {
             host: true,

@@ -10,8 +10,6 @@ use futures::FutureExt;
 use jaco_core::access::Caller;
 use jaco_core::cluster::backup::BackupMeta;
 use jaco_core::cluster::backup::destination::Destination;
-use jaco_core::cluster::backup::job::due;
-use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::{hex, sha256_hex};
@@ -21,21 +19,19 @@ use jaco_core::images::push::{MIN_KEPT_BYTES, Part};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::members::keys::CA_KEY;
 use jaco_core::members::view::keys::rotations;
-use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::control_plane::Parts;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::volume_copies::RepositoryFiles;
-use jaco_core::ports::{BackupStore, Consensus, NodeError, NodeStorage, Sealer};
+use jaco_core::ports::{Consensus, NodeError, NodeStorage, Sealer};
 use jaco_testkit::builders::Cluster;
 use jaco_testkit::fakes::{
-    FakeBackupStore, FakeBlobStore, FakeClock, FakeConsensus, FakeDisk, FakeIds, FakeKeyring,
-    FakePki,
+    FakeBlobStore, FakeClock, FakeConsensus, FakeDisk, FakeIds, FakeKeyring, FakePki,
 };
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
-use super::backups::{BackupService, SingleChunk, TakenBackup};
+use super::backups::BackupService;
 use super::blobs::{BlobError, BlobService};
 use super::keys::{KeyError, KeyService, StoredKeys};
 use super::local_node::LocalStorage;
@@ -224,69 +220,6 @@ impl Members {
                 .await;
         }
         errors
-    }
-
-    /// Takes the first node's scheduled backup a day later. The schedule keeps one backup.
-    async fn back_up(
-        &self,
-        store: &FakeBackupStore,
-        is_faulty: bool,
-    ) -> Result<TakenBackup, BackupError> {
-        self.clock.advance(DAY);
-        self.back_up_now(store, is_faulty).await
-    }
-
-    async fn back_up_now(
-        &self,
-        store: &FakeBackupStore,
-        is_faulty: bool,
-    ) -> Result<TakenBackup, BackupError> {
-        self.commit(Command::Backups(BackupStep::Set(BackupPlan {
-            destination: Destination::Directory("/var/backups/jaco".to_owned()),
-            rhythm: Recurrence::Every(DAY.as_secs()),
-            keep: 1,
-        })))
-        .await;
-        let node = &self.nodes[0];
-        let service = BackupService {
-            member: node.keys.member.clone(),
-            blobs: node.blobs.clone(),
-            disk: node.disk.clone(),
-            media: Arc::new(JsonBackups {
-                store: store.clone(),
-                is_faulty,
-            }),
-        };
-        let mut job = due(&self.state(), &service.member.name, true).unwrap();
-        service.take(&mut job, self.state()).await
-    }
-}
-
-struct JsonBackups {
-    store: FakeBackupStore,
-    /// If set, a restore drops all nodes from the state.
-    is_faulty: bool,
-}
-
-impl BackupMedia for JsonBackups {
-    fn repositories(&self, _: &Destination) -> Result<Arc<dyn RepositoryFiles>, BackupError> {
-        Err(jaco_core::ports::BackupStoreError::NotFound.into())
-    }
-
-    fn store(&self, _: &Destination) -> Result<Box<dyn BackupStore>, BackupError> {
-        Ok(Box::new(self.store.clone()))
-    }
-
-    fn write(&self, _: &BackupMeta, state: &ClusterState) -> Result<Box<dyn Archive>, Error> {
-        Ok(Box::new(SingleChunk(serde_json::to_vec(state).ok())))
-    }
-
-    fn restore(&self, file: Box<dyn BackupFile>) -> Result<ClusterState, Error> {
-        let mut state: ClusterState = serde_json::from_reader(file).map_err(Error::internal)?;
-        if self.is_faulty {
-            state.nodes.clear();
-        }
-        Ok(state)
     }
 }
 
@@ -480,70 +413,33 @@ async fn removed_node_writes_no_keys() {
 }
 
 #[tokio::test]
-async fn backup_replaces_old_one_only_if_restorable() {
+async fn export_fails_with_a_lost_blob() {
     let members = Members::new().await;
-    let store = FakeBackupStore::default();
-    members.back_up(&store, false).await.unwrap();
-    let first = store.names().await.unwrap();
-    let faulty = members.back_up(&store, true).await;
-    assert!(matches!(faulty, Err(BackupError::NotRestorable(_))));
-    assert_eq!(store.names().await.unwrap(), first);
-    members.back_up(&store, false).await.unwrap();
-    let last = store.names().await.unwrap();
-    assert!(last.len() == 1 && last != first);
-}
-
-#[tokio::test]
-async fn backups_within_one_second_get_different_names() {
-    let members = Members::new().await;
-    let store = FakeBackupStore::default();
-    members.back_up(&store, false).await.unwrap();
-    let first = store.names().await.unwrap();
-    members.back_up_now(&store, true).await.unwrap_err();
-    assert_eq!(store.names().await.unwrap(), first);
-    members.back_up_now(&store, false).await.unwrap();
-    let last = store.names().await.unwrap();
-    assert!(last.len() == 1 && last != first);
-}
-
-#[tokio::test]
-async fn backup_succeeds_if_old_ones_cannot_be_removed() {
-    let members = Members::new().await;
-    let mut store = FakeBackupStore::default();
-    store.is_locked = true;
-    assert!(
-        members
-            .back_up(&store, false)
-            .await
-            .unwrap()
-            .prune_error
-            .is_none()
-    );
-    assert!(
-        members
-            .back_up(&store, false)
-            .await
-            .unwrap()
-            .prune_error
-            .is_some()
-    );
-    assert_eq!(store.names().await.unwrap().len(), 2);
-}
-
-#[tokio::test]
-async fn backup_fails_with_a_lost_blob_or_a_full_disk() {
-    let members = Members::new().await;
-    let store = FakeBackupStore::default();
     members.set_secret().await.unwrap();
     for node in &members.nodes {
         node.store.blobs.lock().clear();
     }
-    let lost = members.back_up(&store, false).await.unwrap_err();
-    assert!(matches!(lost, BackupError::Archive(error) if error.code == ErrorCode::StorageFailed));
-    members.nodes[0].disk.fill();
-    let full = members.back_up(&store, false).await;
-    assert!(matches!(full, Err(BackupError::NoRoom { .. })));
-    assert!(store.names().await.unwrap().is_empty());
+
+    let node = &members.nodes[0];
+    let service = BackupService {
+        member: node.keys.member.clone(),
+        blobs: node.blobs.clone(),
+        media: Arc::new(NoMedia),
+    };
+    let lost = service.archive(members.state()).await.err().unwrap();
+    assert_eq!(lost.code, ErrorCode::StorageFailed);
+}
+
+struct NoMedia;
+
+impl BackupMedia for NoMedia {
+    fn repositories(&self, _: &Destination) -> Result<Arc<dyn RepositoryFiles>, BackupError> {
+        unreachable!()
+    }
+
+    fn write(&self, _: &BackupMeta, _: &ClusterState) -> Result<Box<dyn Archive>, Error> {
+        unreachable!()
+    }
 }
 
 struct OnePart(Option<Part>);

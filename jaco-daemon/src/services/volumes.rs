@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::exports::ExportSource;
+use super::snapshot_store::DeploymentRepositories;
 use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::cluster::queries::volume_grants::is_granted;
@@ -16,6 +18,7 @@ use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, VolumeSource};
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::VolumeSpec;
+use jaco_core::node::containers;
 use jaco_core::node::containers::unnamed_volumes;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::Archive;
@@ -214,20 +217,39 @@ impl VolumeService {
             .labels(&name)
             .await
             .map_err(VolumeError::Engine)?;
-        let export = SnapshotExport {
+        let volume = VolumeSpec {
+            engine_name: name,
+            labels: labels.unwrap_or_default(),
+            ..VolumeSpec::default()
+        };
+        Ok(self.snapshot_export(id, volume).start(ExportSource::Volume))
+    }
+
+    /// Reads a snapshot of a volume from the store.
+    pub(crate) async fn export_backup(
+        &self,
+        id: &VolumeId,
+        store: DeploymentRepositories,
+        snapshot: String,
+    ) -> Box<dyn Archive> {
+        self.cleaned_up().await;
+
+        let volume = VolumeSpec::of(id.deployment.as_str(), &id.volume);
+        let volume = containers::owned(&self.member.cluster(), &id.deployment, &id.volume, &volume);
+        let source = ExportSource::Backup { store, snapshot };
+        self.snapshot_export(id, volume).start(source)
+    }
+
+    fn snapshot_export(&self, id: &VolumeId, volume: VolumeSpec) -> SnapshotExport {
+        SnapshotExport {
             member: self.member.clone(),
             store: Arc::clone(&self.store),
             helpers: Arc::clone(&self.helpers),
             repositories: Arc::clone(&self.repositories),
             pauses: Arc::clone(&self.pauses),
             id: id.clone(),
-            volume: VolumeSpec {
-                engine_name: name,
-                labels: labels.unwrap_or_default(),
-                ..VolumeSpec::default()
-            },
-        };
-        Ok(export.start())
+            volume,
+        }
     }
 
     /// Waits until this node's state shows that `access` to the volume was granted.

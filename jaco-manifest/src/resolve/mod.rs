@@ -34,6 +34,7 @@ mod unread_variables;
 mod use_log;
 mod variables;
 
+pub(crate) use self::variables::is_built_in;
 use super::assemble::assemble;
 use super::bounds::{MAX_EXPANDED, MAX_MANIFEST, MAX_MERGED_FILES};
 use super::bundle::Bundle;
@@ -648,6 +649,10 @@ fn resolve_parts(
         let mounted: Vec<String> = bundle.variables.keys().cloned().collect();
         bundle.facts.hidden_variables = variables.uses.borrow().hidden.clone();
         bundle.facts.variable_uses = variables.uses_in(&compose, &mounted, values);
+    }
+
+    if bundle.facts.variable_uses.is_none() && !bundle.facts.has_placeholders {
+        bundle.facts.local_templates = Some(variables.templates_in(&compose));
     }
 
     if bundle.sent_bytes() > MAX_EXPANDED {

@@ -252,10 +252,9 @@ impl FileVariables {
         self.compare_with_unread(name, at);
 
         let value = self.get(name)?;
-        let is_public = [COMMIT, PREVIEW, PREVIEW_URL, PROJECT_NAME].contains(&name);
 
         let mut used = self.used_values.borrow_mut();
-        if !is_public && !used.contains(value) && is_distinctive(value) {
+        if !is_built_in(name) && !used.contains(value) && is_distinctive(value) {
             used.insert(value.to_owned());
         }
         Some(value)
@@ -283,11 +282,8 @@ impl FileVariables {
         self.record_defaults(at, uses);
     }
 
-    /// Records that `node` is the result of a template, if the cluster is a source.
+    /// Records that `node` is the result of a template.
     pub(super) fn record_use(&self, text: &str, is_bare: bool, node: &YamlNode, path: &Path<'_>) {
-        let Some(stored) = &self.stored else {
-            return;
-        };
         let result = node.as_text().filter(|_| !node.is_null());
 
         let names = RefCell::new(BTreeSet::new());
@@ -300,7 +296,7 @@ impl FileVariables {
             let mut others = self
                 .layers
                 .iter()
-                .filter(|layer| !Rc::ptr_eq(layer, stored));
+                .filter(|layer| !self.stored.iter().any(|stored| Rc::ptr_eq(layer, stored)));
             let fallback = match others.find_map(|layer| layer.get(&name)) {
                 None => FallbackValue::Unset,
                 Some(value) if result.is_some_and(|result| result.contains(value)) => {
@@ -355,6 +351,13 @@ impl FileVariables {
         let mut log = self.uses.take();
         log.need_files.extend([PROFILES, FILES].map(str::to_owned));
         Some(log.finish(document, mounted, values, is_overridden))
+    }
+
+    /// Returns the interpolated values in the merged document, without regard to the cluster.
+    pub(super) fn templates_in(&self, document: &YamlNode) -> Vec<ValueTemplate> {
+        let log = self.uses.take();
+        let uses = log.finish(document, &[], &StoredValues::new(), |_| true);
+        uses.templates
     }
 
     /// Returns the values to redact from a JSON document.
@@ -459,6 +462,11 @@ impl FileVariables {
             .map(|name| (PROJECT_NAME.to_owned(), name.text.to_lowercase()));
         self.or(name.into_iter().collect())
     }
+}
+
+/// Returns true for a variable that JACO sets itself, and that is never a secret.
+pub(crate) fn is_built_in(name: &str) -> bool {
+    [COMMIT, PREVIEW, PREVIEW_URL, PROJECT_NAME].contains(&name)
 }
 
 /// Rejects a `COMPOSE_ENV_FILES` with a file that docker compose would read, and JACO would not.

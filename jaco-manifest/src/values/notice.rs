@@ -156,19 +156,6 @@ pub enum Notice {
          later one; if the new values need it, run its command with `jaco run`"
     )]
     MigrationSkipped { service: ServiceName },
-    #[display("these variables keep their current values: {names}")]
-    VariablesKept { names: String },
-    #[display("{service} stays stopped until `jaco start {name}`")]
-    StaysStopped {
-        service: ServiceName,
-        name: DeploymentName,
-    },
-    #[display("{kind} {file} keeps its current value, because {other} uses it")]
-    SharedFileKept {
-        kind: String,
-        file: String,
-        other: DeploymentName,
-    },
     #[display("{job} is left to finish; another `jaco rollout abort` stops it")]
     MigrationFinishes { job: String },
     #[display(
@@ -260,8 +247,6 @@ pub enum Notice {
          to the one before"
     )]
     NewerRelease { release: u64 },
-    #[display("only variables go back, and the code stays the same")]
-    OnlyVariablesReturn,
     #[display("this goes further back than release {skipped}, which served last")]
     ReleaseSkipped { skipped: u64 },
     #[display("only {replaced} went back; the next deploy or rollback starts on this mixed data")]
@@ -293,8 +278,6 @@ pub enum Notice {
     ScaleIsTemporary,
     #[display("change the image in the project too, or its next deploy goes back")]
     ImageIsTemporary,
-    #[display("{loss}")]
-    DataGoesBack { loss: String },
     #[display("restarting the deployment {name}, not the service {service}")]
     ShadowedService { name: String, service: String },
     #[display("{service} keeps its image {image}; `jaco deploy` builds a new one")]
@@ -370,6 +353,8 @@ pub enum Notice {
     PreStartWhileServing { name: ServiceName },
     #[display("volume {key} gets the backup of {at}")]
     PreviewVolumeFilled { key: String, at: Timestamp },
+    #[display("{key} is not copied, because `previews.data` of {source} does not list it")]
+    VolumeNotRefreshed { key: String, source: DeploymentName },
     #[display("volume {key} is new, and starts empty")]
     RehearsalVolumeEmpty { key: String },
     #[display(
@@ -486,13 +471,6 @@ pub enum Notice {
          copy, such as a database's password, set the new value there again"
     )]
     NewerSecrets { services: String },
-    #[display("the backups of volume {key} end, because that release has none")]
-    BackupsEnd { key: String },
-    #[display(
-        "the secret {target} of {name} goes back to its old value, because it is part of the \
-         release; only those of `jaco secret set` stay"
-    )]
-    SecretReverts { target: String, name: ServiceName },
     #[display("volume {key} has no backup, so it is not restored")]
     VolumeNotRestored { key: String },
     #[display("volume {key} has no backup, and starts empty")]

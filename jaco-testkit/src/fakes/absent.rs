@@ -14,7 +14,6 @@ use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::error::Error;
 use jaco_core::id::{DeploymentName, ReplicaId, ServiceName};
 use jaco_core::node::health::usage::Counters;
-use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::Archive;
@@ -24,8 +23,8 @@ use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::webhook::WebhookReply;
 use jaco_core::ports::{
-    BackupStore, BackupStoreError, ContainerExec, ContainerLogs, HostError, Mailer, Measured,
-    Meter, Probe, RuntimeError, SystemProbe, Webhook,
+    BackupStoreError, ContainerExec, ContainerLogs, HostError, Mailer, Measured, Meter, Probe,
+    RuntimeError, SystemProbe, Webhook,
 };
 use jaco_core::time::Timestamp;
 use jaco_core::trace::TraceParent;
@@ -94,19 +93,11 @@ impl RepositoryFiles for Absent {
 }
 
 impl BackupMedia for Absent {
-    fn store(&self, _: &Destination) -> Result<Box<dyn BackupStore>, BackupError> {
-        Err(Error::internal(UNSUPPORTED).into())
-    }
-
     fn repositories(&self, _: &Destination) -> Result<Arc<dyn RepositoryFiles>, BackupError> {
         Err(Error::internal(UNSUPPORTED).into())
     }
 
     fn write(&self, _: &BackupMeta, _: &ClusterState) -> Result<Box<dyn Archive>, Error> {
-        Err(Error::internal(UNSUPPORTED))
-    }
-
-    fn restore(&self, _: Box<dyn BackupFile>) -> Result<ClusterState, Error> {
         Err(Error::internal(UNSUPPORTED))
     }
 }

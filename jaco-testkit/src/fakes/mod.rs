@@ -48,6 +48,6 @@ pub use machine::FakeMachine;
 pub use remote_node::{FakeRemoteNode, NodeLink, ServedNode};
 pub use repository_files::FakeRepositories;
 pub use snapshots::FakeSnapshot;
-pub use storage::{FakeBackupStore, FakeBlobStore, FakeDisk};
+pub use storage::{FakeBlobStore, FakeDisk};
 pub use volumes::FakeVolumes;
 pub use web::{FakeLookup, FakeWeb};

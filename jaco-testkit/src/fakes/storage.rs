@@ -1,8 +1,7 @@
-//! Blobs, backups and a disk in memory.
+//! Blobs and a disk in memory.
 
 use std::collections::BTreeMap;
-use std::io::{self, Cursor};
-use std::sync::Arc;
+use std::io::{self};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
@@ -10,7 +9,7 @@ use jaco_core::cluster::blobs::StoredContent;
 use jaco_core::hash::sha256_hex;
 use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::{Archive, Disk};
-use jaco_core::ports::{BackupStore, BackupStoreError, BlobStore, DataDisk};
+use jaco_core::ports::{BlobStore, DataDisk};
 use jaco_core::time::Timestamp;
 use parking_lot::Mutex;
 
@@ -97,57 +96,6 @@ impl DataDisk for FakeDisk {
         if self.0.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        Ok(())
-    }
-}
-
-/// An in-memory bucket. Clones share its files.
-#[derive(Clone, Default)]
-pub struct FakeBackupStore {
-    files: Arc<Mutex<BTreeMap<String, Vec<u8>>>>,
-    /// Rejects deletions, like a bucket with object lock.
-    pub is_locked: bool,
-}
-
-#[async_trait]
-impl BackupStore for FakeBackupStore {
-    async fn put(
-        &self,
-        name: &str,
-        mut archive: Box<dyn Archive>,
-    ) -> Result<u64, BackupStoreError> {
-        let mut bytes = Vec::new();
-        while let Some(chunk) = archive.next().await {
-            bytes.extend(chunk.map_err(io::Error::other)?);
-        }
-        let size = bytes.len() as u64;
-        self.files.lock().insert(name.to_owned(), bytes);
-        Ok(size)
-    }
-
-    async fn get(&self, name: &str) -> Result<Box<dyn BackupFile>, BackupStoreError> {
-        let bytes = self.files.lock().get(name).cloned();
-        Ok(Box::new(Cursor::new(
-            bytes.ok_or(BackupStoreError::NotFound)?,
-        )))
-    }
-
-    async fn keep(&self, _: &str) -> Result<(), BackupStoreError> {
-        Ok(())
-    }
-
-    async fn names(&self) -> Result<Vec<String>, BackupStoreError> {
-        Ok(self.files.lock().keys().cloned().collect())
-    }
-
-    async fn remove(&self, name: &str) -> Result<(), BackupStoreError> {
-        if self.is_locked {
-            return Err(BackupStoreError::Http {
-                status: 403,
-                code: None,
-            });
-        }
-        self.files.lock().remove(name);
         Ok(())
     }
 }

@@ -52,7 +52,19 @@ pub(super) fn convert(old: &ClusterState) -> Result<Value, UpgradeError> {
     convert_copies(&mut new)?;
     records::convert(&old, &mut new)?;
     volumes::convert(&mut new)?;
+    end_schedule(&mut new);
     Ok(new)
+}
+
+/// Drops the schedule of state archives. Without a store to replace it, `doctor` reports that.
+fn end_schedule(new: &mut Value) {
+    let schedule = take(Some(new), "backup_schedule").filter(|schedule| !schedule.is_null());
+
+    if schedule.is_some() && new["volume_copies"]["store"].is_null() {
+        new["store"]["is_read_only"] = json!(false);
+        new["store"]["failure"] =
+            json!("the scheduled exports of the state ended with the upgrade");
+    }
 }
 
 /// Returns the payload without the marks that told an event's type, and with its deployment.

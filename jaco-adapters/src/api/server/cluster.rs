@@ -8,7 +8,6 @@ use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::access::limits;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::{Bucket, Destination};
-use jaco_core::cluster::backup::schedule::{BackupPlan, BackupStep, Recurrence};
 use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::error::ErrorCode;
 use jaco_core::health::doctor::{self, Diagnosis};
@@ -26,10 +25,9 @@ use jaco_core::ports::control_plane::{AdmissionRequest, JoinRequest, JoinTokenRe
 use jaco_core::ports::{Clock, NodeError};
 use jaco_core::status::node_loss;
 use jaco_core::use_cases::receipt::{
-    BackupScheduleRemoved, BackupScheduleSet, NetworkCreated, NetworkRemoved, NodeDraining,
-    NodeJoined, NodeLabels, NodeRemoved, RegistryLoggedIn, RegistryLoggedOut, RotationsStarted,
+    NetworkCreated, NetworkRemoved, NodeDraining, NodeJoined, NodeLabels, NodeRemoved,
+    RegistryLoggedIn, RegistryLoggedOut, RotationsStarted,
 };
-use jaco_core::volumes::view::backup::{self, ScheduledBackups};
 use tonic::{Request, Response, async_trait};
 
 use super::archives::Messages;
@@ -373,52 +371,6 @@ impl Cluster for Api {
         Ok(self.stream_archive(caller, archive, code, chunk))
     }
 
-    async fn backup_schedule(
-        &self,
-        request: Request<proto::ReadRequest>,
-    ) -> JsonReply<ScheduledBackups> {
-        let (caller, request) = self.authenticated(request)?;
-        let state = self.visible_state(&caller, request.consistent).await?;
-        answer(&backup::scheduled(&state))
-    }
-
-    async fn schedule_backups(
-        &self,
-        request: Request<proto::ScheduleBackupsRequest>,
-    ) -> JsonReply<BackupScheduleSet> {
-        let (caller, request) = self.authenticated(request)?;
-        let destination = destination(&request);
-        let plan = BackupPlan {
-            destination,
-            rhythm: if request.cron.is_empty() {
-                Recurrence::Every(request.every_seconds)
-            } else {
-                Recurrence::Cron(request.cron)
-            },
-            keep: request.keep,
-        };
-        let (destination, is_shared) = (plan.destination.to_string(), plan.destination.is_shared());
-        let secret_key = request.secret_key.into();
-        let scheduled = self
-            .control_plane
-            .schedule_backups(&caller, plan, secret_key);
-        scheduled.await.map_err(refuse)?;
-        answer(&BackupScheduleSet {
-            destination,
-            shared: is_shared,
-        })
-    }
-
-    async fn end_backup_schedule(
-        &self,
-        request: Request<proto::Empty>,
-    ) -> JsonReply<BackupScheduleRemoved> {
-        let (caller, _) = self.authenticated(request)?;
-        self.write(&caller, Command::Backups(BackupStep::End))
-            .await?;
-        answer(&BackupScheduleRemoved { removed: true })
-    }
-
     async fn check_network(&self, _: Request<proto::Empty>) -> JsonReply<NetworkCheck> {
         let checked = self.control_plane.check_network().await.map_err(refuse)?;
         answer(&checked)
@@ -436,7 +388,7 @@ impl Cluster for Api {
 }
 
 /// Returns the destination of a request, without its secret key.
-pub(super) fn destination(request: &proto::ScheduleBackupsRequest) -> Destination {
+pub(super) fn destination(request: &proto::StoreAddress) -> Destination {
     match Bucket::parse(&request.destination) {
         None => Destination::Directory(request.destination.clone()),
         Some((name, folder)) => Destination::Bucket(Bucket {

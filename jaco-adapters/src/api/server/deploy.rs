@@ -38,7 +38,8 @@ use jaco_core::use_cases::receipt::{
     self, CertificateImported, CertificateOrdering, CertificateRemoved, DeploymentDeleting,
     RunStarted,
 };
-use jaco_core::use_cases::{PlanQuery, UseCases, releases};
+use jaco_core::use_cases::way_back;
+use jaco_core::use_cases::{PlanQuery, UseCases};
 use jaco_upgrade::read_bundle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -235,7 +236,7 @@ impl Deploy for Api {
         let (caller, request) = self.authenticated(request)?;
         let order = rollback_order(&request);
 
-        let applied = releases::roll_back(&*self.control_plane, &caller, &order);
+        let applied = way_back::roll_back(&*self.control_plane, &caller, &order);
         answer(&applied.await.map_err(refuse)?)
     }
 

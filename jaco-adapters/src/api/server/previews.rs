@@ -1,8 +1,10 @@
 //! The `Preview` service. `Deploy.Apply` creates a preview, and `Deploy.Delete` closes it.
 
+use super::volumes::choice;
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::deployments::view::previews::{self, PreviewList};
+use jaco_core::use_cases::way_back;
 use jaco_upgrade::read_bundle;
 use tonic::{Request, async_trait};
 
@@ -26,6 +28,19 @@ impl Preview for Api {
             &caller.rights,
             non_empty(request.name).as_ref(),
         ))
+    }
+
+    async fn open_backup(
+        &self,
+        request: Request<proto::OpenBackupRequest>,
+    ) -> JsonReply<AppliedRevision> {
+        let (caller, request) = self.authenticated(request)?;
+        let choice = choice(&request.snapshot, &request.at).map_err(refuse)?;
+        let copy = request.name.into();
+        let service = request.service.into();
+
+        let opened = way_back::open_backup(&*self.control_plane, &caller, &copy, &service, &choice);
+        answer(&opened.await.map_err(refuse)?)
     }
 
     async fn rehearse(

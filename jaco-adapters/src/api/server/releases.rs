@@ -2,14 +2,13 @@
 
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::cluster::variables::VariableChange;
-use jaco_core::deployments::rollouts::rollback_plan as rollback;
-use jaco_core::deployments::rollouts::rollback_plan::{RollbackPlan, RollbackScope};
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope, RollbackTarget, RollbackTerms};
 use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::way_back::plan::RollbackPlan;
 use jaco_core::health::notify::subscribe_to_deploys;
 use jaco_core::health::view::receiver::{self, ReceiverList};
 use jaco_core::id::DeploymentName;
-use jaco_core::manifest::bundle::AcceptedLosses;
-use jaco_core::use_cases::releases::{self, RollbackOrder};
+use jaco_core::use_cases::{releases, way_back};
 use jaco_core::volumes::restores::RestoreOptions;
 use tonic::{Request, async_trait};
 
@@ -27,7 +26,7 @@ impl Releases for Api {
         let state = self.visible_state(&caller, true).await?;
         let order = rollback_order(&request);
 
-        let plan = rollback::plan(&state, &order.deployment, order.to, order.scope);
+        let plan = way_back::plan(&state, &order);
         answer(&plan.map_err(refuse)?)
     }
 
@@ -89,9 +88,9 @@ impl Releases for Api {
 
     async fn undelete(&self, request: Request<proto::NameRequest>) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.authenticated(request)?;
-        let name = request.name.into();
+        let order = RollbackOrder::of(request.name.into(), RollbackTarget::Deleted);
 
-        let applied = releases::undelete(&*self.control_plane, &caller, &name);
+        let applied = way_back::roll_back(&*self.control_plane, &caller, &order);
         answer(&applied.await.map_err(refuse)?)
     }
 }
@@ -105,16 +104,19 @@ pub(super) fn rollback_order(request: &proto::RollbackRequest) -> RollbackOrder 
 
     RollbackOrder {
         deployment: DeploymentName::new(&request.deployment),
-        to: request.to,
-        scope,
-        if_revision: request.if_revision,
-        risks: RestoreOptions {
-            skips_save: request.no_save,
-            overwrites: request.overwrite,
+        target: RollbackTarget::Revision {
+            to: request.to,
+            scope,
         },
-        accepted: AcceptedLosses {
-            subjects: request.accept_loss.iter().cloned().collect(),
-            data: false,
+        terms: RollbackTerms {
+            takes_old_values: request.old_values,
+            options: RestoreOptions {
+                skips_save: request.no_save,
+                overwrites: request.overwrite,
+            },
+            accepted: request.accept_loss.iter().cloned().collect(),
+            if_revision: request.if_revision,
+            if_plan: Some(request.if_plan.clone()).filter(|id| !id.is_empty()),
         },
     }
 }

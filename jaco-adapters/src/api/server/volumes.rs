@@ -9,6 +9,7 @@ use jaco_client::transport::convert::{JsonReply, answer, document};
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::volume_copies::CopyStep;
 use jaco_core::cluster::{ClusterState, Command};
+use jaco_core::deployments::way_back::plan::RollbackPlan;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::DeploymentName;
 use jaco_core::notice::Notice;
@@ -23,6 +24,7 @@ use jaco_core::volumes::view::volume_copies::{self, CopyStatus, StoreReceipt};
 use jaco_core::volumes::{Wanted, transfers};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
 use tonic::{Request, Response, Streaming, async_trait};
 
 use super::archives::Messages;
@@ -42,8 +44,8 @@ fn wanted(request: proto::VolumeRequest) -> Wanted {
     }
 }
 
-fn choice(request: &proto::SnapshotRequest) -> Result<SnapshotChoice, Error> {
-    match (request.snapshot.as_str(), request.at.as_str()) {
+pub(super) fn choice(snapshot: &str, at: &str) -> Result<SnapshotChoice, Error> {
+    match (snapshot, at) {
         ("" | "latest", "") => Ok(SnapshotChoice::Latest),
         (id, "") => Ok(SnapshotChoice::Id(id.to_owned())),
         (_, at) => Timestamp::parse(at).map(SnapshotChoice::At).ok_or_else(|| {
@@ -54,7 +56,7 @@ fn choice(request: &proto::SnapshotRequest) -> Result<SnapshotChoice, Error> {
 }
 
 fn restore_request(request: proto::SnapshotRequest) -> Result<RestoreRequest, Error> {
-    let choice = choice(&request)?;
+    let choice = choice(&request.snapshot, &request.at)?;
     let wanted = Wanted {
         deployment: DeploymentName::new(request.deployment),
         key: request.volume,
@@ -62,9 +64,11 @@ fn restore_request(request: proto::SnapshotRequest) -> Result<RestoreRequest, Er
     };
 
     let mut restore = RestoreRequest::new(wanted, choice);
-    restore.options.skips_save = request.no_save;
-    restore.options.overwrites = request.overwrite;
-    restore.accepted.subjects.extend(request.accept_loss);
+    restore.into = non_empty(request.into);
+    restore.terms.takes_old_values = request.old_values;
+    restore.terms.options.skips_save = request.no_save;
+    restore.terms.options.overwrites = request.overwrite;
+    restore.terms.if_plan = Some(request.if_plan).filter(|id| !id.is_empty());
     Ok(restore)
 }
 
@@ -107,23 +111,34 @@ impl Api {
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
-    /// Begins or previews a restore. That of an entire deployment also sets cluster secrets.
+    /// Begins or previews a restore. That of a deployment with its release may set cluster secrets.
+    async fn restore_from_store(
+        &self,
+        caller: &Caller,
+        request: &RestoreRequest,
+    ) -> Result<RollbackPlan, Status> {
+        let has_release = request.wanted.key.is_empty() && request.into.is_none();
+        let role = if has_release {
+            Role::Admin
+        } else {
+            Role::Deploy
+        };
+        for deployment in request.into.iter().chain([&request.wanted.deployment]) {
+            self.require(caller, role, deployment).await?;
+        }
+
+        let plan = self.control_plane.restore_from_store(caller, request);
+        plan.await.map_err(refuse)
+    }
+
     async fn begin_restore(
         &self,
         caller: &Caller,
         request: &RestoreRequest,
     ) -> JsonReply<CopyStatus> {
-        let deployment = &request.wanted.deployment;
-        let role = if request.wanted.key.is_empty() {
-            Role::Admin
-        } else {
-            Role::Deploy
-        };
-        self.require(caller, role, deployment).await?;
-
-        let begun = self.control_plane.restore_from_store(caller, request);
-        let notices = begun.await.map_err(refuse)?;
-        self.copy_status(caller, deployment, notices).await
+        let plan = self.restore_from_store(caller, request).await?;
+        self.copy_status(caller, &plan.deployment, plan.notices)
+            .await
     }
 
     /// Commits the step that `plan` returns for a volume.
@@ -175,7 +190,10 @@ impl Volume for Api {
 
     async fn backup(&self, request: Request<proto::VolumeRequest>) -> Reply<Self::BackupStream> {
         let (caller, request) = self.authenticated(request)?;
+        let is_stored = !request.snapshot.is_empty() || !request.at.is_empty();
+        let snapshot = is_stored.then(|| choice(&request.snapshot, &request.at));
         let options = BackupOptions {
+            snapshot: snapshot.transpose().map_err(refuse)?,
             live: request.live,
             sealed: request.sealed,
         };
@@ -251,12 +269,12 @@ impl Volume for Api {
     async fn preview_restore(
         &self,
         request: Request<proto::SnapshotRequest>,
-    ) -> JsonReply<CopyStatus> {
+    ) -> JsonReply<RollbackPlan> {
         let (caller, request) = self.authenticated(request)?;
         let mut request = restore_request(request).map_err(refuse)?;
 
         request.is_preview = true;
-        self.begin_restore(&caller, &request).await
+        answer(&self.restore_from_store(&caller, &request).await?)
     }
 
     async fn restore_snapshot(
@@ -266,7 +284,7 @@ impl Volume for Api {
         let (caller, request) = self.authenticated(request)?;
         let request = restore_request(request).map_err(refuse)?;
 
-        if request.wanted.key.is_empty() {
+        if request.wanted.key.is_empty() && request.into.is_none() {
             let error = Error::new(ErrorCode::ValidationFailed, "the request names no volume");
             return Err(refuse(error.with("field", "volume")));
         }

@@ -5,30 +5,26 @@ use std::sync::Arc;
 
 use jaco_adapters::backup::repositories::RepositoryDirectory;
 use jaco_adapters::backup::s3::ObjectStore;
-use jaco_adapters::backup::store::Directory;
+
 use jaco_adapters::backup::{self, Backup};
 use jaco_adapters::blobs::ContentStore;
-use jaco_adapters::raft::{self, StoppedMember, Voter};
+use jaco_adapters::raft::{self, Voter};
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::destination::{Bucket, Destination, SECRET_KEY};
 use jaco_core::cluster::backup::{BackupMeta, RESTORE_TERM_OFFSET};
 use jaco_core::error::Error;
-use jaco_core::id::NodeName;
-use jaco_core::ports::backup_store::BackupFile;
+
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::RepositoryFiles;
-use jaco_core::ports::{BackupStore, BlobStore, Sealer};
+use jaco_core::ports::{BlobStore, Sealer};
 use jaco_daemon::config::Config;
 use jaco_daemon::identity::{self, StateKeys};
 use jaco_daemon::ports::{BackupError, BackupMedia};
-use tokio::runtime::Handle;
 
 use super::cryptography::sealer;
-use super::host::{TEST_RESTORE_DIR, clear};
 
-/// Backups as encrypted tar archives, stored in directories or buckets.
+/// Exports as encrypted tar archives, and stores in directories or buckets.
 pub(super) struct TarBackups {
-    pub(super) config: Arc<Config>,
     pub(super) sealer: Arc<dyn Sealer>,
     pub(super) blobs: Arc<dyn BlobStore>,
 }
@@ -38,18 +34,11 @@ impl TarBackups {
         let key = self
             .sealer
             .open_text(SECRET_KEY, &bucket.secret_key_sealed)?;
-        Ok(ObjectStore::new(bucket, &key, &self.config.data_dir)?)
+        Ok(ObjectStore::new(bucket, &key)?)
     }
 }
 
 impl BackupMedia for TarBackups {
-    fn store(&self, destination: &Destination) -> Result<Box<dyn BackupStore>, BackupError> {
-        Ok(match destination {
-            Destination::Directory(path) => Box::new(Directory::new(path)),
-            Destination::Bucket(bucket) => Box::new(self.bucket(bucket)?),
-        })
-    }
-
     fn repositories(
         &self,
         destination: &Destination,
@@ -67,25 +56,6 @@ impl BackupMedia for TarBackups {
             state,
             Arc::clone(&self.blobs),
         )
-    }
-
-    fn restore(&self, file: Box<dyn BackupFile>) -> Result<ClusterState, Error> {
-        let directory = self.config.data_dir.join(TEST_RESTORE_DIR);
-        let name = NodeName::new(&self.config.hostname);
-        let sealer = || Arc::clone(&self.sealer);
-        let backup = Backup::open(file, sealer())?;
-
-        clear(&directory).map_err(Error::internal)?;
-        let restored = Handle::current().block_on(async {
-            let voter = (1, &name, "127.0.0.1:1");
-            raft::seed(&directory, sealer(), backup.state, backup.meta.term, voter).await?;
-            StoppedMember::open(&directory, sealer())
-                .await
-                .map(|member| member.state().clone())
-        });
-
-        clear(&directory).map_err(Error::internal)?;
-        restored.map_err(Error::internal)
     }
 }
 

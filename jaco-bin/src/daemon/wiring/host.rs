@@ -62,7 +62,6 @@ impl LocalHost for LinuxHost {
     }
 
     fn check_disk(&self) -> Result<(), Error> {
-        remove_stale_test_restore(&self.data_dir);
         let path = self.data_dir.display();
         system::require_room(&self.data_dir, 0).map_err(|error| {
             let message = format!("cannot write to {path}: {error}");
@@ -147,27 +146,6 @@ pub fn environment() -> HostEnvironment {
         state_key: path("JACO_STATE_KEY").or(credential),
         hostname: system::hostname(),
         resolv_conf: system::resolv_conf(),
-    }
-}
-
-/// Subdirectory of the data directory for test restores of backups.
-pub(super) const TEST_RESTORE_DIR: &str = "rehearsal";
-
-/// Removes the files of an interrupted test restore, since a full disk may need the space.
-fn remove_stale_test_restore(data_dir: &Path) {
-    if let Err(reason) = clear(&data_dir.join(TEST_RESTORE_DIR)) {
-        tracing::warn!(subsystem = "cluster", %reason, "failed to remove the test restore");
-    }
-}
-
-/// Removes a directory if it exists.
-pub(super) fn clear(directory: &Path) -> io::Result<()> {
-    match std::fs::remove_dir_all(directory) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io::Error::new(
-            error.kind(),
-            format!("{}: {error}", directory.display()),
-        )),
-        _ => Ok(()),
     }
 }
 

@@ -74,7 +74,6 @@ impl MemberAdapters for RaftAdapters {
         );
 
         let backups = TarBackups {
-            config: Arc::clone(config),
             sealer: Arc::clone(&keyring) as _,
             blobs: Arc::clone(&blobs.files),
         };

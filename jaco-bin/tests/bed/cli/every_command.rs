@@ -43,7 +43,7 @@ const SUCCEED: &[&str] = &[
     "volume import shop/data seed --node node-1",
     "volume list",
     "backup export shop/data export.tar.gz",
-    "backup import shop/copy export.tar.gz --node node-1",
+    "volume import shop/copy export.tar.gz --node node-1",
     "volume rm shop/copy",
     "init --compose shop/compose.yaml --domain web.example.com",
     "validate --jaco shop/jaco.yaml",
@@ -127,10 +127,7 @@ const SUCCEED: &[&str] = &[
     "context list",
     "context remove away",
     "backup --output state.backup",
-    "backup export-state export.backup",
-    "backup schedule {backups}",
-    "backup schedule",
-    "backup schedule remove",
+    "cluster export export.backup",
     "cluster rotate-ca",
     "cluster rotate-key",
     "audit",
@@ -186,7 +183,7 @@ const FAIL: &[&str] = &[
     "source remove shop",
     "cluster recover --force-new-cluster --config {config}",
     "restore --input state.backup --config {config}",
-    "backup import-state state.backup --config {config}",
+    "cluster import state.backup --config {config}",
     "backup restore-cluster {backups} --password-file missing",
 ];
 
@@ -196,8 +193,7 @@ const RAW: &[&str] = &["exec shop/web -- true"];
 /// Commands that exit with 1 if they find a problem, which this machine might have.
 const CHECKS: [&str; 2] = ["doctor", "network check"];
 
-/// Adds the names of all commands that can be run, such as `backup schedule` and
-/// `backup schedule remove`.
+/// Adds the names of all commands that can be run, such as `node list`.
 fn leaves(command: &clap::Command, name: &str, found: &mut BTreeSet<String>) {
     let own = command.get_arguments().next().is_some();
     if !name.is_empty() && (own || !command.has_subcommands()) {

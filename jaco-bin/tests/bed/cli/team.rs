@@ -99,6 +99,11 @@ fn release_changes_and_returns_without_its_files() {
 }
 
 #[test]
-fn going_back_keeps_protection_unless_accepted() {
+fn going_back_keeps_protection_unless_told_otherwise() {
     Team::form(bed("protection", 1)).run("undo", "protection");
+}
+
+#[test]
+fn backup_opens_next_to_production() {
+    Team::form(bed("openbackup", 1)).run("undo", "open_backup");
 }

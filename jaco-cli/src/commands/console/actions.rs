@@ -1,6 +1,8 @@
 //! Changes that the console can make after the user confirms them, and their plans.
 
+use crate::commands::rollback;
 use jaco_client::{Client, messages};
+use jaco_core::deployments::way_back::plan::RollbackPlan;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::DeploymentName;
 use serde::Deserialize;
@@ -29,16 +31,7 @@ enum ConsoleAction {
         service: String,
         replicas: u32,
     },
-    Rollback {
-        deployment: String,
-        to: u64,
-    },
-    /// Returns to the release of `to`, as planned at revision `from`.
-    RollbackRelease {
-        deployment: String,
-        from: u64,
-        to: u64,
-    },
+    Rollback(ChosenRevision),
     ApplyVariables {
         deployment: String,
     },
@@ -116,6 +109,9 @@ struct ChosenBackup {
     deployment: String,
     volume: String,
     snapshot: String,
+    /// The ID of the plan that the dialog has shown.
+    #[serde(default)]
+    plan: String,
 }
 
 impl ChosenBackup {
@@ -124,7 +120,32 @@ impl ChosenBackup {
             deployment: self.deployment.clone(),
             volume: self.volume.clone(),
             snapshot: self.snapshot.clone(),
+            if_plan: self.plan.clone(),
             ..messages::SnapshotRequest::default()
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct ChosenRevision {
+    deployment: String,
+    to: u64,
+    /// True to return only to its release, and keep the current sizes.
+    #[serde(default)]
+    release: bool,
+    /// The ID of the plan that the dialog has shown.
+    #[serde(default)]
+    plan: String,
+}
+
+impl ChosenRevision {
+    fn request(&self) -> messages::RollbackRequest {
+        messages::RollbackRequest {
+            deployment: self.deployment.clone(),
+            to: Some(self.to),
+            release: self.release,
+            if_plan: self.plan.clone(),
+            ..messages::RollbackRequest::default()
         }
     }
 }
@@ -167,11 +188,18 @@ pub(super) async fn plan(client: &Client, body: impl BrowserBody) -> Result<Valu
         ConsoleAction::UpdateImage(chosen) => {
             sorted(&with_retries(|| client.plan_image(chosen.request())).await?)
         }
-        ConsoleAction::Restore(chosen) => {
-            sorted(&with_retries(|| client.preview_restore(chosen.request())).await?)
-        }
+        ConsoleAction::Restore(chosen) => Ok(shown(
+            &with_retries(|| client.preview_restore(chosen.request())).await?,
+        )),
+        ConsoleAction::Rollback(chosen) => Ok(shown(
+            &with_retries(|| client.plan_rollback(chosen.request())).await?,
+        )),
         _ => Err(Error::new(ErrorCode::ValidationFailed, "this action has no dry run").into()),
     }
+}
+
+fn shown(plan: &RollbackPlan) -> Value {
+    serde_json::json!({"id": plan.id, "lines": rollback::lines(plan)})
 }
 
 /// Performs the requested action and returns the same document as the matching CLI command.
@@ -205,27 +233,8 @@ pub(super) async fn act(client: &Client, body: impl BrowserBody) -> Result<Value
             };
             sorted(&with_retries(|| client.scale(request.clone())).await?)
         }
-        ConsoleAction::Rollback { deployment, to } => {
-            let request = messages::RollbackRequest {
-                deployment,
-                to: Some(to),
-                ..messages::RollbackRequest::default()
-            };
-            sorted(&with_retries(|| client.rollback(request.clone())).await?)
-        }
-        ConsoleAction::RollbackRelease {
-            deployment,
-            from,
-            to,
-        } => {
-            let request = messages::RollbackRequest {
-                deployment,
-                to: Some(to),
-                release: true,
-                if_revision: Some(from),
-                ..messages::RollbackRequest::default()
-            };
-            sorted(&with_retries(|| client.rollback(request.clone())).await?)
+        ConsoleAction::Rollback(chosen) => {
+            sorted(&with_retries(|| client.rollback(chosen.request())).await?)
         }
         ConsoleAction::ApplyVariables { deployment } => {
             sorted(&with_retries(|| client.apply_variables(variables_of(&deployment))).await?)

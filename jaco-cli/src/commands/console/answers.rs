@@ -5,13 +5,13 @@ use hyper::{Method, Response, StatusCode};
 use jaco_client::{Client, GetQuery, messages};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentKind, DeploymentName};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::page::{self, BrowserBody, PageBody};
 use super::{actions, logs};
 use crate::Failure;
+use crate::commands::history;
 use crate::commands::target::since_argument;
-use crate::commands::{history, rollback};
 use crate::connection::{poll, with_retries};
 use crate::printer::sorted;
 
@@ -77,17 +77,6 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
         ["rollout", deployment] => sorted(&poll(|| client.rollout(named(deployment))).await?),
         ["changes", deployment, revision] if let Ok(revision) = revision.parse() => {
             history::redacted_changes(client, deployment, revision).await
-        }
-        ["rollback", deployment, to, scope] if let Ok(to) = to.parse() => {
-            let request = messages::RollbackRequest {
-                deployment: deployment.to_owned(),
-                to: Some(to),
-                release: scope == "release",
-                ..messages::RollbackRequest::default()
-            };
-
-            let plan = poll(|| client.plan_rollback(request.clone())).await?;
-            Ok(json!({"from": plan.from, "lines": rollback::lines(&plan)}))
         }
         ["volumes"] => sorted(&poll(|| client.volumes(now)).await?),
         ["copies", deployment] => {

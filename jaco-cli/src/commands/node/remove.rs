@@ -4,7 +4,6 @@ use jaco_client::messages;
 use jaco_core::cluster::node::NodeStatus;
 use jaco_core::error::ErrorCode;
 use jaco_core::members::view::keys::NodeExposure;
-use jaco_core::shell::Suggestion;
 
 use super::drain;
 use crate::commands::rotate::NEW_STATE_KEY;
@@ -21,6 +20,14 @@ pub(super) async fn run(
     force: bool,
     compromised: bool,
 ) -> Result<(), Failure> {
+    let report = waiting::read_report(context, "", false).await;
+    let was_unreachable = report.is_ok_and(|report| {
+        report
+            .unreachable_nodes
+            .iter()
+            .any(|node| node.as_str() == hostname)
+    });
+
     // A compromised node is removed immediately, without a drain.
     let status = if force || compromised {
         None
@@ -67,6 +74,13 @@ pub(super) async fn run(
     }
 
     let answer = removed?;
+    if was_unreachable && !compromised {
+        context.printer.note(&format!(
+            "{hostname} could not delete its keys, so JACO is replacing the CA and the state key. \
+             Export each context again once `jaco cluster status` shows the end. {NEW_STATE_KEY}"
+        ));
+    }
+
     let volume_store = if compromised {
         volume_store(context).await
     } else {
@@ -152,13 +166,6 @@ fn advice(exposure: &NodeExposure, volume_store: Option<String>) -> String {
         text += &format!(
             "It had access to the URL of receiver {receiver}: create a new URL, then run `jaco \
              notify add`.\n"
-        );
-    }
-    if let Some(store) = &exposed.backup_store {
-        text += &format!(
-            "It had access to the secret key for {store}: create a new key, then run \
-             {schedule}.\n",
-            schedule = Suggestion::new("jaco backup schedule").arg(store)
         );
     }
     if let Some(store) = volume_store {

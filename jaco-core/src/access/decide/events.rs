@@ -5,7 +5,6 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use crate::cluster::audit::{Event, EventType};
-use crate::cluster::backup::schedule::BackupStep;
 use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
@@ -151,20 +150,6 @@ pub(crate) fn record_command(state: &mut ClusterState, identity: &Identity, comm
         }
         // Audit a backup when it starts, since even a partial download exposes data.
         Command::BackupBegun => event(EventType::BackupTaken, &[]),
-        Command::Backups(BackupStep::Set(plan)) => {
-            let payload: &[(&str, &dyn Display)] =
-                &[("destination", &plan.destination), ("keep", &plan.keep)];
-            event(EventType::BackupScheduleSet, payload);
-        }
-        Command::Backups(BackupStep::End) => event(EventType::BackupScheduleRemove, &[]),
-        Command::Backups(BackupStep::Done {
-            node,
-            outcome: Ok(saved),
-            ..
-        }) => event(
-            EventType::BackupTaken,
-            &[("node", node), ("file", &saved.name)],
-        ),
         Command::ImagePush { image, id } => {
             let owner = built_for(image);
             let mut payload: Vec<(&str, &dyn Display)> = vec![("image", image), ("id", id)];

@@ -171,7 +171,7 @@ pub fn portable(state: &ClusterState) -> ClusterState {
     let mut state = state.clone();
 
     state.cluster = None;
-    state.backup_schedule = None;
+
     state.volume_copies.store = None;
     state.audit = AuditTrail::default();
     state.written.clear();

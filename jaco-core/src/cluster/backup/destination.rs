@@ -1,4 +1,4 @@
-//! Destinations of scheduled backups.
+//! The places that can hold a store.
 
 use std::fmt;
 
@@ -14,10 +14,9 @@ const VOLATILE: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev"];
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Destination {
-    /// An absolute path. Every member writes its own backups there, so losing a node does not lose
-    /// all backups.
+    /// An absolute path that is mounted on every member.
     Directory(String),
-    /// An S3-compatible bucket shared by all members. Only the leader writes to it.
+    /// An S3-compatible bucket shared by all members.
     Bucket(Bucket),
 }
 
@@ -67,11 +66,6 @@ impl Destination {
             Self::Directory(path) => check_path(path),
             Self::Bucket(bucket) => bucket.check(),
         }
-    }
-
-    /// Returns true if all members share the destination, so that one backup is enough.
-    pub fn is_shared(&self) -> bool {
-        matches!(self, Self::Bucket(_))
     }
 }
 

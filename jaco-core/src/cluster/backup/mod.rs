@@ -6,8 +6,6 @@
 pub mod catalog;
 pub mod conflicts;
 pub mod destination;
-pub mod job;
-pub mod schedule;
 
 use serde::{Deserialize, Serialize};
 

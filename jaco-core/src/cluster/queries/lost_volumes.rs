@@ -150,7 +150,7 @@ pub(crate) fn describe(
         );
     } else if !is_outdated && standby.is_none() {
         let has_others = state.holders(&deployment.name, volume).count() > 1;
-        let mut import = Suggestion::new("jaco backup import")
+        let mut import = Suggestion::new("jaco volume import")
             .arg(&target)
             .literal("<file>");
         if is_on_member && has_others {
@@ -193,7 +193,7 @@ fn describe_per_node(target: &str, node: &NodeName) -> (String, String) {
     let advice = format!(
         "mount its disk again and restart Docker, or fill it from an archive with {import}, or \
          start that replica without its data with {remove}",
-        import = Suggestion::new("jaco backup import")
+        import = Suggestion::new("jaco volume import")
             .arg(target)
             .literal("<file>")
             .option("--node", node),

@@ -1,10 +1,12 @@
 //! Compares the migrations of a release with [those of the data](crate::cluster::migrations).
 
 use crate::cluster::deployment::Deployment;
+use crate::cluster::deployment::RevisionCause;
 use crate::cluster::migrations::{MigrationMark, MigrationMarks, MigrationVersion};
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::spec::DeploymentSpec;
+use crate::manifest::spec::ServiceKind;
 
 impl ClusterState {
     /// Returns the marks that a snapshot of a volume carries if it begins now.
@@ -15,6 +17,20 @@ impl ClusterState {
             .and_then(|deployment| deployment.migrated.volumes.get(volume));
 
         marks.cloned().unwrap_or_default()
+    }
+
+    /// Returns true if a job has run on its volumes, and only its record was lost in a deletion or
+    /// with a cluster. A seed would otherwise write its rows twice.
+    pub(crate) fn has_outlived_job(&self, deployment: &Deployment, job: &ServiceName) -> bool {
+        let revision = deployment.revision();
+        let is_back = matches!(revision.cause, RevisionCause::Undelete(_))
+            || self.epoch.restored_from.is_some() && self.epoch.began_at > Some(revision.at);
+        let service = revision.spec.services.get(job);
+
+        is_back
+            && service.is_some_and(|service| service.kind == ServiceKind::Job)
+            && revision.spec.migrated_volumes(job).next().is_some()
+            && deployment.has_migration(job)
     }
 }
 

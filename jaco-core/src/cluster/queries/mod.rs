@@ -28,7 +28,6 @@ mod moves;
 pub mod occupied_ports;
 pub(crate) mod port_reach;
 pub mod previews;
-pub(crate) mod project_secrets;
 pub mod releases;
 pub(crate) mod relocate;
 pub mod restart;

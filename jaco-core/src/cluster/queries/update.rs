@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::cluster::deployment::{Deployment, Replica, ReplicaState, Revision};
+use crate::cluster::releases::ReleaseEntry;
 use crate::cluster::rollout::Rollout;
 use crate::cluster::update::{DataStage, HookRun, OpenStage, UpdateRecord};
 use crate::id::{HookKind, ServiceName};
@@ -117,6 +118,18 @@ impl Deployment {
         let data = self.update().data.clone()?;
 
         (data.failure.is_some() && !data.overwritten.is_empty()).then_some(data)
+    }
+
+    /// Returns the partial restore, which then no longer blocks other revisions.
+    pub(crate) fn take_partial_restore(&mut self) -> Option<DataStage> {
+        let partial = self.partial_restore()?;
+
+        self.change_update(self.current, |record| {
+            if let Some(data) = &mut record.data {
+                data.overwritten.clear();
+            }
+        });
+        Some(partial)
     }
 
     /// Returns the containers of `pre_start`, of any revision, that may be running.
@@ -254,6 +267,11 @@ impl Deployment {
             .then_some((service, revision))
     }
 
+    /// Returns true if the current revision undoes a failed update. It has no alternative.
+    fn is_reverting(&self) -> bool {
+        self.is_rolled_back() && self.release().entry == ReleaseEntry::Reverted
+    }
+
     /// Returns the services whose rollout fails on too many error responses.
     pub(crate) fn judged_services(&self) -> impl Iterator<Item = &ServiceName> {
         let judged = self.rollouts.iter().filter(|(name, rollout)| {
@@ -264,7 +282,7 @@ impl Deployment {
 
             rollout.is_moving()
                 && !rollout.restarts
-                && !self.is_rolled_back()
+                && !self.is_reverting()
                 && !self.spec().routes.is_empty()
                 && self.spec().services.get(*name).is_some_and(is_wanted)
         });

@@ -9,6 +9,7 @@ use crate::cluster::deployment::RevisionCause;
 use crate::cluster::files::{ClusterFile, FileVersion, KEPT_VERSIONS, bind, key, kind_name};
 use crate::cluster::queries::file_users::users;
 use crate::cluster::state::ClusterState;
+use crate::deployments::rollouts::lifecycle::wants_retry;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::DeploymentName;
 use crate::manifest::bounds::{MAX_CLUSTER_FILES, MAX_CLUSTER_FILES_BYTES, is_name};
@@ -42,21 +43,18 @@ pub(crate) fn set(
         );
         return Err(Error::new(ErrorCode::ValidationFailed, message).with("field", "name"));
     }
-    let key = key(kind, name);
-    let new = || ClusterFile {
-        kind,
-        name: name.to_owned(),
-        versions: Vec::new(),
-    };
-    let mut file = state.files.get(&key).cloned().unwrap_or_else(new);
-    let newest = file.newest();
+    let newest = state
+        .files
+        .get(&key(kind, name))
+        .and_then(ClusterFile::newest);
     if let Some(&FileVersion { version, .. }) = newest.filter(|newest| newest.hash == hash) {
-        // A rollback or a failed step may have left a deployment on an older version.
+        // A rollback, an abort or a failed step may have left a deployment on an older version.
         for deployment in users(state, kind, name) {
             let running = state.deployment(&deployment)?;
             let spec = running.spec();
-            let is_behind =
-                !spec.contents.contains_key(hash) || !hooks::awaiting_retry(running).is_empty();
+            let is_behind = !spec.contents.contains_key(hash)
+                || !hooks::awaiting_retry(running).is_empty()
+                || wants_retry(running) && !running.is_between_releases();
             if is_behind && bind(&state.files, spec).is_ok() {
                 deploy::renew(
                     state,
@@ -73,20 +71,8 @@ pub(crate) fn set(
         return Ok(Outcome::Done);
     }
 
-    check_limits(state, &key, size)?;
-    let version = newest.map_or(1, |newest| newest.version + 1);
-    file.versions.push(FileVersion {
-        version,
-        hash: hash.to_owned(),
-        size,
-        at: state.clock,
-        by: caller.identity.clone(),
-    });
-    let surplus = file.versions.len().saturating_sub(KEPT_VERSIONS);
-    file.versions.drain(..surplus);
-    state.files.insert(key, file);
-    let payload: &[(&str, &dyn std::fmt::Display)] = &[("name", &name), ("version", &version)];
-    record(state, &caller.identity, event(kind), payload);
+    let version = store(state, caller, (kind, name), hash, size)?;
+
     let cause = RevisionCause::NewFile {
         kind,
         name: name.to_owned(),
@@ -96,6 +82,38 @@ pub(crate) fn set(
         deploy::renew(state, caller, &deployment, cause.clone())?;
     }
     Ok(Outcome::Done)
+}
+
+/// Stores a new version without deploying it, and returns its number.
+pub(crate) fn store(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    (kind, name): (FileKind, &str),
+    hash: &str,
+    size: u64,
+) -> Result<u64, Error> {
+    let key = key(kind, name);
+    check_limits(state, &key, size)?;
+
+    let file = state.files.entry(key).or_insert_with(|| ClusterFile {
+        kind,
+        name: name.to_owned(),
+        versions: Vec::new(),
+    });
+    let version = file.newest().map_or(1, |newest| newest.version + 1);
+    file.versions.push(FileVersion {
+        version,
+        hash: hash.to_owned(),
+        size,
+        at: state.clock,
+        by: caller.identity.clone(),
+    });
+    let surplus = file.versions.len().saturating_sub(KEPT_VERSIONS);
+    file.versions.drain(..surplus);
+
+    let payload: &[(&str, &dyn std::fmt::Display)] = &[("name", &name), ("version", &version)];
+    record(state, &caller.identity, event(kind), payload);
+    Ok(version)
 }
 
 /// Enforces the limits on total count and size, which exist because every node stores all files.

@@ -15,7 +15,7 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 use crate::volumes::decide::transfers;
 
-/// Maximum number of rehearsals of one deployment at a time.
+/// Maximum number of rehearsals and opened backups of one deployment at a time.
 const MAX_REHEARSALS: usize = 2;
 /// Maximum number of closed previews that are remembered for one deployment.
 const MAX_CLOSED: usize = 256;

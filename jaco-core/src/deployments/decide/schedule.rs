@@ -10,7 +10,8 @@ use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome, Step};
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState, Restarts};
 use crate::cluster::state::ClusterState;
-use crate::deployments::rollouts::{lifecycle as rollouts, reverts};
+use crate::deployments::rollouts::lifecycle as rollouts;
+use crate::deployments::way_back::reverts;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{Placement, ServiceSpec};
@@ -248,8 +249,10 @@ fn place(
         ..Observation::default()
     };
 
-    // The record of a job can be gone, as after a deletion, while the data has a later migration.
-    if deployment.spec().is_migration_job(service) && deployment.skips_job(service) {
+    // The record of a job can be gone, as after a deletion, while the data has its work.
+    if deployment.spec().is_migration_job(service) && deployment.skips_job(service)
+        || state.has_outlived_job(&deployment, service)
+    {
         observed.generation = generation;
         observed.state = ReplicaState::Completed;
     }

@@ -72,7 +72,10 @@ pub(super) fn cancel_poll(state: &mut ClusterState, name: &DeploymentName) {
 
 fn departs_from_files(cause: &RevisionCause) -> bool {
     match cause {
-        RevisionCause::Apply | RevisionCause::Scale { .. } | RevisionCause::Rollback(_) => true,
+        RevisionCause::Apply
+        | RevisionCause::Scale { .. }
+        | RevisionCause::Rollback(_)
+        | RevisionCause::Restore => true,
         RevisionCause::ImageUpdate
         | RevisionCause::Restart(_)
         | RevisionCause::Undelete(_)

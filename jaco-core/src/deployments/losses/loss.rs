@@ -89,12 +89,6 @@ pub enum Loss {
     IgnoredStore { deployment: DeploymentName },
     /// The running release ignores `.env`, which would now set these variables.
     EnvFileRead { names: String },
-    /// Going back removes a route's login, or admits more addresses.
-    WeakerRoute { route: String },
-    /// Going back gives a secret its old value.
-    OldSecret { name: String },
-    /// A restore gives a variable its old value.
-    OldVariable { name: String },
 }
 
 /// The place of the data that a service loses.
@@ -134,9 +128,6 @@ impl Loss {
             | Self::ProxySettings { domain: name, .. }
             | Self::LoginServer { domain: name, .. }
             | Self::UnsharedNetwork { key: name }
-            | Self::WeakerRoute { route: name }
-            | Self::OldSecret { name }
-            | Self::OldVariable { name }
             | Self::ComposeFile { name }
             | Self::Variable { name }
             | Self::EmptySecret { name }
@@ -162,7 +153,7 @@ impl Loss {
                     format!("to keep it, mount a volume with `name: {name}` at {target}")
                 }
                 LostPlace::Bind(_) => {
-                    "to keep it, copy it with `jaco backup export` and `jaco backup \
+                    "to keep it, copy it with `jaco backup export` and `jaco volume \
                     import`"
                         .into()
                 }
@@ -207,10 +198,6 @@ impl Loss {
                 `environment` in jaco.yaml, or store the file's value"
                 .into(),
             Self::UnreadVariable { .. } => "name it in the service's `environment`".into(),
-            Self::WeakerRoute { .. } | Self::OldSecret { .. } => {
-                "to keep it as it is, deploy the old code with the current settings".into()
-            }
-            Self::OldVariable { .. } => "a restore of single volumes keeps it".into(),
         }
     }
 }
@@ -300,9 +287,6 @@ impl fmt::Display for Loss {
             Self::EnvFileRead { names } => {
                 write!(f, "the last deploy ignored .env, which sets {names:.200}")
             }
-            Self::WeakerRoute { route } => write!(f, "{route} opens to more clients"),
-            Self::OldSecret { name } => write!(f, "the secret {name:.200} gets its old value"),
-            Self::OldVariable { name } => write!(f, "the variable {name:.200} gets its old value"),
             Self::UnmountedFiles { service, paths } => write!(
                 f,
                 "{service} has files outside any mount, which stay in its old container: {paths}"

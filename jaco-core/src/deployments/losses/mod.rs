@@ -13,18 +13,15 @@ mod exposure;
 mod files;
 mod loss;
 mod project;
-pub(crate) mod protection;
+
 mod variables;
 
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
 use crate::error::Error;
 use crate::ingress::login_servers;
-use crate::manifest::bundle::AcceptedLosses;
+use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
-use crate::manifest::{Bundle, parse};
-use crate::volumes::bind_layout;
-use crate::volumes::snapshots::SharedValue;
 
 pub use files::check_unedited;
 pub(crate) use loss::accept;
@@ -45,31 +42,6 @@ pub fn check(
     let losses = find(state, bundle, spec);
 
     check_accepted(&std::mem::take(&mut bundle.accepted), &losses)?;
-    Ok(losses)
-}
-
-/// Returns everything that the files and the `shared` values of a backup would lose. A restore asks
-/// for exactly those files, so only the loss of protection has to be `accepted`.
-///
-/// # Errors
-///
-/// `loss_not_accepted`, or `validation_failed` if their binds do not fit the deployment's.
-pub fn check_restore(
-    state: &ClusterState,
-    bundle: &mut Bundle,
-    shared: &[SharedValue],
-    accepted: &AcceptedLosses,
-) -> Result<Vec<Loss>, Error> {
-    let mut arranged = bundle.clone();
-    let mut spec = parse(bundle)?;
-    bind_layout::arrange(state, &mut arranged, &mut spec)?;
-
-    let mut losses = find(state, &arranged, &spec);
-    bundle.accepted = accept(&losses);
-
-    let weakened = protection::of_restore(state, &spec, shared);
-    check_accepted(accepted, &weakened)?;
-    losses.extend(weakened);
     Ok(losses)
 }
 

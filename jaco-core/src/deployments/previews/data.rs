@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::engine::{LocalVolume, VolumeCheck};
-use crate::cluster::volume_copies::{CopyKind, CopyStep, Transfer, VolumeSnapshot};
+use crate::cluster::volume_copies::TransferStage;
+use crate::cluster::volume_copies::{CopyKind, Transfer, VolumeSnapshot};
 use crate::cluster::{self, ClusterState};
 use crate::error::Error;
 use crate::id::DeploymentKind;
+use crate::id::DeploymentName;
 use crate::manifest::data_volumes::split_unnamed;
 use crate::manifest::extras::PreviewPolicy;
 use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};
@@ -19,14 +21,18 @@ const INSTANCE_MARK: &str = ".preview-";
 
 /// Replaces every volume with a new, local one, whatever name or driver the files ask for.
 pub(super) fn rename_volumes(spec: &mut DeploymentSpec, instance: u64) {
-    for (key, volume) in spec
-        .volumes
-        .iter_mut()
-        .filter(|(key, _)| split_unnamed(key).is_none())
-    {
+    for (key, volume) in &mut spec.volumes {
+        let own = VolumeSpec::of(spec.name.as_str(), key);
+
+        // A node derives the name of such a volume from its deployment and its key.
+        if split_unnamed(key).is_some() {
+            volume.engine_name = own.engine_name;
+            continue;
+        }
+
         *volume = VolumeSpec {
             is_file: volume.is_file,
-            ..VolumeSpec::of(spec.name.as_str(), key)
+            ..own
         };
         volume.engine_name += &format!("{INSTANCE_MARK}{instance}");
     }
@@ -86,9 +92,17 @@ pub(super) fn transfers(
         return Err(no_backup(parent.name.as_str()));
     }
 
-    let CopyStep::Begin { mut transfers, .. } = plan_restore(state, spec, &snapshots, None)? else {
-        return Ok(Vec::new());
-    };
+    restores(state, parent, spec, &snapshots)
+}
+
+/// Plans the restores of the parent's snapshots, which are given by the volumes of `spec`.
+pub(super) fn restores(
+    state: &ClusterState,
+    parent: &DeploymentSpec,
+    spec: &DeploymentSpec,
+    snapshots: &BTreeMap<String, VolumeSnapshot>,
+) -> Result<Vec<Transfer>, Error> {
+    let mut transfers = plan_restore(state, spec, snapshots, None)?;
     for transfer in &mut transfers {
         let sources = transfer.volumes.iter().filter_map(|(key, volume)| {
             Some((
@@ -154,15 +168,16 @@ pub fn scrubs(
     state: &ClusterState,
     transfer: &Transfer,
 ) -> Result<Vec<(String, VolumeCheck)>, Error> {
-    let name = &transfer.deployment;
-    if name.kind() != DeploymentKind::Preview {
+    let Some(source) = scrubbing_source(transfer) else {
         return Ok(Vec::new());
-    }
+    };
 
     let withdrawn = || Error::invalid("data", "`previews.data` no longer lists the volume");
-    let parent = cluster::queries::previews::parent(state, name)
-        .ok_or_else(withdrawn)?
-        .spec();
+    let parent = state
+        .deployments
+        .get(&source)
+        .filter(|source| !source.deleting);
+    let parent = parent.ok_or_else(withdrawn)?.spec();
     let policy = parent.previews.as_ref().ok_or_else(withdrawn)?;
 
     let mut scrubs = Vec::new();
@@ -187,9 +202,8 @@ pub fn scrubs(
 /// Returns the `scrub_from` paths of a transfer, by the Docker name of the volume. These volumes
 /// must not get their snapshot: it goes to a scratch volume, which only the scrub mounts.
 pub fn scrub_sources(state: &ClusterState, transfer: &Transfer) -> BTreeMap<String, String> {
-    let name = &transfer.deployment;
-    let Some(policy) = cluster::queries::previews::parent(state, name)
-        .filter(|_| name.kind() == DeploymentKind::Preview)
+    let Some(policy) = scrubbing_source(transfer)
+        .and_then(|source| state.deployments.get(&source))
         .and_then(|parent| parent.spec().previews.as_ref())
     else {
         return BTreeMap::new();
@@ -204,6 +218,18 @@ pub fn scrub_sources(state: &ClusterState, transfer: &Transfer) -> BTreeMap<Stri
             Some((volume.engine_name.clone(), path))
         })
         .collect()
+}
+
+/// Returns the deployment whose rules apply to the data that the current stage of a transfer reads.
+fn scrubbing_source(transfer: &Transfer) -> Option<DeploymentName> {
+    let name = &transfer.deployment;
+
+    match &transfer.origin {
+        Some(origin) => (transfer.stage == TransferStage::Sending).then(|| origin.clone()),
+        None => name
+            .parent()
+            .filter(|_| name.kind() == DeploymentKind::Preview),
+    }
 }
 
 /// Returns true for a volume of a preview that has ended. `state` must have been read after the

@@ -17,6 +17,8 @@
 
 mod confine;
 mod data;
+mod opened_backup;
+mod refresh;
 mod rehearsal;
 mod routes;
 
@@ -34,6 +36,8 @@ use crate::notice::Notice;
 use crate::time::Timestamp;
 
 pub use data::{is_orphan, scrub_sources, scrubs};
+pub(crate) use opened_backup::OpenedBackup;
+pub use refresh::plan_refresh;
 
 /// The interval at which previews are checked for their end.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(5);

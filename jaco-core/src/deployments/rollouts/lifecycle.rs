@@ -293,7 +293,7 @@ pub(crate) fn wants_retry(deployment: &Deployment) -> bool {
 }
 
 /// Returns the rollout that started at `started_at`, if it is still in progress.
-pub(super) fn moving<'a>(
+pub(crate) fn moving<'a>(
     state: &'a mut ClusterState,
     name: &DeploymentName,
     service: &ServiceName,

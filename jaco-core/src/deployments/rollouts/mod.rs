@@ -9,9 +9,8 @@
 //! | `updates` | the stages of a new revision: snapshot, `pre_start`, canary and `verify` |
 //! | `lifecycle` | the start and the end of a rollout |
 //! | `job_reruns` | the jobs that run again for a replaced dependency |
-//! | `update_actions` | `jaco rollout promote`, `jaco rollout abort` and `jaco rollback --data` |
-//! | `reverts`, `rollbacks` | automatic and requested rollbacks |
-//! | `report`, `rollback_plan` | `jaco rollout status`, and the plan of a rollback |
+//! | `update_actions` | `jaco rollout promote` and `jaco rollout abort` |
+//! | `report` | `jaco rollout status` |
 //!
 //! # States
 //!
@@ -30,8 +29,5 @@
 pub(crate) mod job_reruns;
 pub(crate) mod lifecycle;
 pub mod report;
-pub(crate) mod reverts;
-pub mod rollback_plan;
-pub(crate) mod rollbacks;
 pub(crate) mod update_actions;
 pub(crate) mod updates;

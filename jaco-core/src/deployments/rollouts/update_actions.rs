@@ -1,29 +1,20 @@
-//! Applies `jaco rollout promote`, `jaco rollout abort` and `jaco rollback --data`.
+//! Applies `jaco rollout promote` and `jaco rollout abort`.
 
 use std::sync::Arc;
 
-use super::{lifecycle as rollouts, reverts, rollbacks, updates};
+use super::{lifecycle as rollouts, updates};
 use crate::access::decide::events::record;
 use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Cause, Deployment, Phase, ReplicaState};
-use crate::cluster::kept_variables::{RenewedFiles, RollbackTarget};
-use crate::cluster::queries::expected_revision;
-use crate::cluster::resizing::RollbackScope;
-use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update::DataStage;
 use crate::cluster::update_action::UpdateAction;
-use crate::cluster::volume_copies::Transfer;
 use crate::deployments::decide::{deploy, releases, source_drift};
+use crate::deployments::way_back::reverts;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, ServiceName};
-use crate::manifest::Bundle;
-use crate::manifest::spec::DeploymentSpec;
-use crate::volumes::decide::{hooks, transfers, update_data};
-use crate::volumes::undo;
 
 pub(crate) fn run(
     state: &mut ClusterState,
@@ -39,14 +30,7 @@ pub(crate) fn run(
             require_current(&deployment, expected)?;
             promote(state, &caller.identity, &deployment)?;
         }
-        UpdateAction::RollBackRelease { from, to } => {
-            require_current(&deployment, from)?;
-            rollbacks::run(state, caller, name, to, RollbackScope::Release, None)?;
-        }
         UpdateAction::Abort => abort(state, &caller.identity, &deployment)?,
-        UpdateAction::RollBackData(to, risks) => {
-            roll_back(state, caller, &deployment, to, risks, None)?;
-        }
     }
 
     let revision = state.deployment(name)?.current;
@@ -54,34 +38,6 @@ pub(crate) fn run(
         deployment: name.clone(),
         revision,
         changed: revision != deployment.current || action != UpdateAction::Abort,
-    })
-}
-
-/// Applies a rollback whose files have [the current variables](crate::cluster::kept_variables).
-pub(crate) fn roll_back_renewed(
-    state: &mut ClusterState,
-    caller: &EntryCaller,
-    bundle: &Arc<Bundle>,
-    spec: &Arc<DeploymentSpec>,
-    target: RollbackTarget,
-) -> Applied {
-    let name = &spec.name;
-    let deployment = Arc::clone(deploy::live(state, name)?);
-    let files = RenewedFiles {
-        bundle: expected_revision::check(state, name, bundle)?,
-        spec: Arc::clone(spec),
-    };
-
-    let RollbackTarget::Data(to, risks) = target else {
-        let to = target.revision();
-        return rollbacks::run(state, caller, name, to, target.scope(), Some(&files));
-    };
-
-    roll_back(state, caller, &deployment, to, risks, Some(&files))?;
-    Ok(Outcome::Revision {
-        deployment: name.clone(),
-        revision: state.deployment(name)?.current,
-        changed: true,
     })
 }
 
@@ -134,7 +90,7 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
 
     let mut changed = deployment.clone();
     fail_stages(&mut changed, &reason);
-    take_partial_restore(&mut changed);
+    changed.take_partial_restore();
     updates::fail_late_stages(state, &mut changed);
 
     let mut open = Vec::new();
@@ -252,61 +208,4 @@ fn stop_jobs(deployment: &mut Deployment) {
     }
 
     rollouts::settle_jobs(deployment);
-}
-
-/// Returns the partial restore, which then no longer blocks other revisions.
-fn take_partial_restore(deployment: &mut Deployment) -> Option<DataStage> {
-    let partial = deployment.partial_restore()?;
-
-    deployment.change_update(deployment.current, |record| {
-        if let Some(data) = &mut record.data {
-            data.overwritten.clear();
-        }
-    });
-    Some(partial)
-}
-
-fn roll_back(
-    state: &mut ClusterState,
-    caller: &EntryCaller,
-    deployment: &Deployment,
-    to: u64,
-    risks: RestoreOptions,
-    renewed: Option<&RenewedFiles>,
-) -> Result<(), Error> {
-    let name = &deployment.name;
-    let restores = undo::plan(state, deployment, to, risks)?;
-
-    let mut released = deployment.clone();
-    let earlier = take_partial_restore(&mut released).unwrap_or_default();
-
-    state.deployments.insert(name.clone(), Arc::new(released));
-    rollbacks::run(state, caller, name, to, RollbackScope::Data, renewed)?;
-    source_drift::after_data_rollback(state, name);
-
-    let mut changed = Deployment::clone(state.deployment(name)?);
-    let mut held = update_data::changed_services(changed.spec(), deployment.spec());
-    held.extend(changed.rollouts.keys().cloned());
-    held.extend(earlier.held);
-    let stage = DataStage {
-        is_restore: true,
-        base: to,
-        revision: changed.current,
-        index: state.index,
-        pending: restores
-            .iter()
-            .flat_map(Transfer::names)
-            .map(str::to_owned)
-            .collect(),
-        held,
-        overwritten: earlier.overwritten,
-        ..DataStage::default()
-    };
-    changed.change_update(changed.current, |record| record.data = Some(stage));
-    hooks::verify_restored_data(&mut changed, to);
-    state.deployments.insert(name.clone(), Arc::new(changed));
-
-    restores
-        .iter()
-        .try_for_each(|restore| transfers::begin(state, &caller.identity, restore))
 }

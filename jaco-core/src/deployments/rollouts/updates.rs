@@ -135,17 +135,21 @@ fn is_interrupted(deployment: &Deployment, name: &ServiceName) -> bool {
             .any(|replica| deployment.is_up_to_date(replica))
 }
 
-/// Returns true if an update starts a new version of a service that was stopped, or whose replicas
-/// a move or a restore has taken down.
+/// Returns true if an update adds a service, or starts a new version of one that was stopped or
+/// whose replicas a move or a restore has taken down.
 fn starts_new_version(deployment: &Deployment, name: &ServiceName) -> bool {
     let mut replicas = deployment.replicas_of(name);
     let is_down = replicas.all(|replica| replica.phase != Phase::Active);
 
+    let healthy = deployment
+        .ran_whole
+        .and_then(|number| deployment.revisions.get(&number));
+    let is_added = healthy.is_some_and(|healthy| !healthy.spec.services.contains_key(name));
+    let replaced = deployment.previous_version(name);
+
     deployment.revision().is_update()
         && deployment.spec().services[name].replicas > 0
-        && deployment
-            .previous_version(name)
-            .is_some_and(|(old, _)| old.replicas == 0 || is_down)
+        && (is_added || replaced.is_some_and(|(old, _)| old.replicas == 0 || is_down))
 }
 
 /// Gives a rollout to each service whose `verify` has failed without one, for the scheduler to end.
@@ -273,7 +277,16 @@ pub(super) fn require_no_stage(deployment: &Deployment, name: &ServiceName) -> R
         return Ok(());
     };
 
-    let message = format!("{name} is waiting for {stage}; wait, or run `jaco rollout abort` first");
+    let is_restoring = record
+        .data
+        .iter()
+        .any(|data| data.is_restore && data.is_running());
+    let command = if is_restoring {
+        "jaco volume cancel"
+    } else {
+        "jaco rollout abort"
+    };
+    let message = format!("{name} is waiting for {stage}; wait, or run `{command}` first");
     Err(Error::new(ErrorCode::ValidationFailed, message)
         .of_kind(ErrorKind::UpdateUndecided)
         .with("field", "service"))

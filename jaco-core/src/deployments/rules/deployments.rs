@@ -11,7 +11,6 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::files;
 use crate::cluster::queries::bind_kinds::check_bind_kinds;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update_action::UpdateAction;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::Bundle;
@@ -29,13 +28,6 @@ const MAX_LIMITED_NETWORKS: usize = 32;
 
 pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) -> Result<(), Error> {
     let find = |name: &DeploymentName| state.deployments.get(name);
-    let check_return = |name, to: Option<u64>| {
-        find(name)
-            .and_then(|found| found.revisions.get(&to.or_else(|| found.previous())?))
-            .map_or(Ok(()), |revision| {
-                check_revision(state, &revision.spec, rights)
-            })
-    };
 
     match command {
         Command::Apply { bundle, spec, .. } => {
@@ -45,16 +37,6 @@ pub(super) fn check(state: &ClusterState, rights: &Rights, command: &Command) ->
             variables::check_apply(state, bundle, spec)?;
             check_store(state, spec)
         }
-        Command::Rollback { deployment, to } => check_return(deployment, *to),
-        Command::SteerUpdate(
-            name,
-            UpdateAction::RollBackData(to, _) | UpdateAction::RollBackRelease { to, .. },
-        ) => check_return(name, Some(*to)),
-        Command::Undelete(name) => check_revision(
-            state,
-            &state.deleted(name)?.revision_to_undelete().spec,
-            rights,
-        ),
         Command::Scale {
             deployment,
             service,

@@ -13,10 +13,8 @@ mod size;
 mod variables;
 
 use crate::access::entry::{EntryCaller, EntryRequirement, need};
-use crate::cluster::command::{ApplyOrigin, Command};
-use crate::cluster::kept_variables::RollbackTarget;
+use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update_action::UpdateAction;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::volumes::rules::migrations;
@@ -31,19 +29,6 @@ pub(crate) fn check(
     caller: &EntryCaller,
     command: &Command,
 ) -> Result<(), Error> {
-    if let Command::Apply {
-        spec,
-        origin: ApplyOrigin::Rollback(RollbackTarget::Data(to, options)),
-        ..
-    } = command
-    {
-        let action = UpdateAction::RollBackData(*to, *options);
-        check(
-            state,
-            caller,
-            &Command::SteerUpdate(spec.name.clone(), action),
-        )?;
-    }
     if let Command::ScaleTogether(deployment, sizes) = command {
         return sizes.iter().try_for_each(|(service, replicas)| {
             let scale = Command::Scale {

@@ -1,8 +1,12 @@
 //! Rejects the commands that do not apply to a kind of deployment, and names that are reserved.
 
 use crate::cluster::command::Command;
+use crate::cluster::way_back::RollbackTarget;
 use crate::error::Error;
 use crate::id::{DeploymentKind, DeploymentName};
+
+const FIXED_VOLUMES: &str = "is a preview, whose volumes cannot be copied or replaced; `jaco \
+                             preview up --reset` gives it new ones";
 
 pub(super) fn check(name: &DeploymentName, command: &Command) -> Result<(), Error> {
     let reason = match name.kind() {
@@ -22,12 +26,14 @@ fn refusal_for_preview(command: &Command) -> Option<&'static str> {
         Command::Scale { replicas: 2.., .. } => {
             Some("is a preview, with one replica of each service")
         }
-        Command::Undelete(_) => Some("is a preview; run `jaco preview up` again"),
+        Command::GoBack(order) if order.target == RollbackTarget::Deleted => {
+            Some("is a preview; run `jaco preview up` again")
+        }
         // A download could return the data before it is scrubbed.
-        Command::Volume { .. } | Command::VolumeCopies(_) => Some(
-            "is a preview, whose volumes cannot be copied or replaced; `jaco preview up --reset` \
-             gives it new ones",
-        ),
+        Command::Volume { .. } | Command::VolumeCopies(_) => Some(FIXED_VOLUMES),
+        Command::GoBack(order) if matches!(order.target, RollbackTarget::Backup { .. }) => {
+            Some(FIXED_VOLUMES)
+        }
         _ => None,
     }
 }

@@ -318,7 +318,7 @@ impl SourcePoll {
         }
 
         let mut renewed = Bundle::clone(&old.bundle);
-        renewed.keep_variables_of(bundle).is_ok() && renewed.has_same_files(bundle)
+        renewed.keep_stored_variables(bundle).is_ok() && renewed.has_same_files(bundle)
     }
 
     /// Returns the command that records an outcome, unless the record has it already.

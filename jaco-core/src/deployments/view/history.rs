@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, Revision, RevisionCause};
 use crate::cluster::update::HookRun;
-use crate::deployments::rollouts::rollbacks::previous_release;
+use crate::deployments::way_back::target::previous_release;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName};
 use crate::images::PinnedImage;

@@ -124,13 +124,6 @@ pub(crate) fn reseal(state: &mut ClusterState, value: &Resealed) {
                 take(&mut receiver.address_sealed);
             }
         }
-        SealedRecord::BackupStore => {
-            let schedule = state.backup_schedule.as_mut();
-            let destination = schedule.map(|schedule| &mut schedule.plan.destination);
-            if let Some(Destination::Bucket(bucket)) = destination {
-                take(&mut bucket.secret_key_sealed);
-            }
-        }
         SealedRecord::VolumeStore => {
             if let Some(store) = &mut state.volume_copies.store {
                 take(&mut store.password_sealed);

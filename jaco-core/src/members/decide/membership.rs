@@ -362,6 +362,9 @@ pub(crate) fn remove(
     if is_compromised {
         keys::request(state, identity, true, true, true)?;
         certs::reissue_all(state);
+    } else if node.condition == NodeCondition::Unreachable {
+        // It could not delete its keys, with which its disk could pose as a member.
+        keys::request(state, identity, true, true, true)?;
     }
     Ok(Outcome::Done)
 }

@@ -40,9 +40,6 @@ pub struct ExposedSecrets {
     /// Notification receivers whose addresses were exposed.
     #[serde(default)]
     pub receivers: Vec<ReceiverName>,
-    /// The backup bucket whose secret key was exposed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup_store: Option<String>,
     /// Domains whose private keys were exposed. Their certificates are reissued.
     pub certificates: Vec<Domain>,
 }
@@ -121,9 +118,6 @@ pub fn exposed(state: &ClusterState) -> ExposedSecrets {
     }
     exposed.registries = state.registries.keys().cloned().collect();
     exposed.receivers = state.notifications.receivers.keys().cloned().collect();
-    let plan = state.backup_schedule.as_ref().map(|it| &it.plan);
-    let store = plan.filter(|plan| plan.destination.is_shared());
-    exposed.backup_store = store.map(|plan| plan.destination.to_string());
     let served = state
         .certs
         .values()

@@ -33,8 +33,6 @@ pub const IMAGES_INTERVAL: Duration = Duration::from_secs(600);
 pub const LOG_ARCHIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval at which the leader checks for problems and pending notifications.
 pub const NOTIFY_INTERVAL: Duration = Duration::from_secs(2);
-/// Interval at which a node checks whether a backup is due.
-pub const BACKUP_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum duration of a backup. A network file system can block indefinitely.
 pub const BACKUP_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Window in which external firewall changes are batched into one repair.

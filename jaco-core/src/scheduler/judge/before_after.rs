@@ -28,6 +28,8 @@ pub(super) struct BeforeAfter {
     reported: ErrorCount,
     /// The responses from the start of the update until a new replica ran.
     waiting: ErrorCount,
+    /// The responses while both versions ran, or a replica was down. They prove nothing.
+    meanwhile: ErrorCount,
     pub(super) after: ErrorCount,
     /// The consecutive good responses since a new replica has run: the latest, and the most.
     good_run: u64,
@@ -94,6 +96,8 @@ impl BeforeAfter {
         let UpdatePhase::Updated { is_checked } = phase else {
             if phase == UpdatePhase::Waiting {
                 self.waiting.add(sample.all);
+            } else {
+                self.meanwhile.add(sample.all);
             }
             self.recent = RecentResponses::default();
             if self.doubted_since.take().is_some() {
@@ -169,11 +173,16 @@ impl BeforeAfter {
 
     pub(super) fn summary(&self) -> String {
         let before = self.before();
-
-        format!(
+        let mut summary = format!(
             "{} of {} requests failed after the update, and {} of {} before it",
             self.after.errors, self.after.requests, before.errors, before.requests
-        )
+        );
+
+        let ErrorCount { requests, errors } = self.meanwhile;
+        if errors > 0 {
+            summary += &format!("; {errors} of {requests} failed while it ran");
+        }
+        summary
     }
 }
 

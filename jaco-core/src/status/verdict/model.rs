@@ -292,6 +292,11 @@ impl Severity {
 }
 
 impl DeploymentCondition {
+    /// Returns true if it keeps the current revision from being complete.
+    pub fn is_obstacle(&self) -> bool {
+        self.kind.effect() != ChangeEffect::None
+    }
+
     pub(crate) fn new(kind: ConditionKind, subject: &str, message: impl Into<String>) -> Self {
         Self {
             kind,

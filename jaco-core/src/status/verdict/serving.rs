@@ -3,9 +3,13 @@
 use super::model::{ConditionKind, DeploymentCondition, ServingState, Severity};
 use super::{blockers, certificates};
 use crate::cluster::deployment::Deployment;
+use crate::cluster::deployment::Phase;
+use crate::cluster::deployment::ReplicaState;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::queries::stranded::runs_behind_slow_engine;
+use crate::cluster::releases::ReleaseEntry;
 use crate::cluster::state::ClusterState;
+use crate::id::NodeName;
 use crate::id::{DeploymentKind, ServiceName};
 use crate::ingress::login_servers;
 use crate::ingress::view::failing_routes;
@@ -115,8 +119,14 @@ fn is_absent(state: &ClusterState, deployment: &Deployment, name: &ServiceName) 
     let service = &deployment.spec().services[name];
     let is_reachable = deployment.replicas_of(name).any(|replica| {
         let is_cut_off = state.is_lost(&replica.node) && !runs_behind_slow_engine(state, replica);
+        // A worker that an update replaces may finish its task within `stop_grace_period`.
+        let is_finishing = replica.phase != Phase::Active
+            && replica.observed.state == ReplicaState::Running
+            && deployment.is_rolling_out(name)
+            && !is_cut_off;
+
         replica.is_serving() && !is_cut_off
-            || replica.is_done(service) && !deployment.is_routed(name)
+            || (replica.is_done(service) || is_finishing) && !deployment.is_routed(name)
     });
 
     service.kind == ServiceKind::Service && service.replicas > 0 && !is_reachable
@@ -138,6 +148,14 @@ fn failing_routes(state: &ClusterState, deployment: &Deployment) -> Vec<Deployme
     for failing in failing_routes::of(state, deployment) {
         let advice = match name.kind() {
             DeploymentKind::Api => "check `journalctl --unit jaco` on the nodes".to_owned(),
+            _ if let Some(node) = lost_node(state, deployment) => {
+                format!("{node} is down, and has a part of {name}; see `jaco status {name}`")
+            }
+            _ if deployment.release().entry == ReleaseEntry::RolledBack => format!(
+                "see `jaco logs {name}/{} --tail 50`; the rollback has not helped, and `jaco \
+                 history {name}` lists the other releases",
+                failing.route.service
+            ),
             _ => format!(
                 "see `jaco status {name}` and `jaco logs {name}/{} --tail 50`; if an update \
                  caused it, run `jaco rollback {name}`",
@@ -170,6 +188,17 @@ fn failing_routes(state: &ClusterState, deployment: &Deployment) -> Vec<Deployme
         conditions.push(condition);
     }
     conditions
+}
+
+/// Returns a lost node on which a deployment still has a replica, as it does next to its data.
+fn lost_node<'a>(state: &ClusterState, deployment: &'a Deployment) -> Option<&'a NodeName> {
+    let replicas = deployment.replicas.values();
+    let mut active =
+        replicas.filter(|replica| replica.phase == Phase::Active && !replica.has_ended());
+
+    active
+        .find(|replica| state.is_lost(&replica.node))
+        .map(|replica| &replica.node)
 }
 
 /// Returns the first route of a deployment that cannot reach its login server.

@@ -9,10 +9,10 @@ use super::{losses, names};
 use crate::access::decide::events::record;
 
 use crate::cluster::audit::EventType;
-use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::queries::generations::is_forgotten;
 use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::BackupFailure;
 use crate::cluster::volume_copies::{CopyFinding, CopyKind};
 use crate::cluster::volumes::{InstanceState, VolumeId, VolumeLoss};
 use crate::error::Error;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::backoff::Backoff;
-use crate::cluster::backup::schedule::BackupFailure;
 use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::BackupFailure;
 use crate::cluster::volume_copies::{CopyRecord, TransferKind};
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::DeploymentName;

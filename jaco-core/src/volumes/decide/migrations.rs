@@ -211,7 +211,13 @@ pub(crate) fn catch_up(state: &mut ClusterState, name: &DeploymentName) -> BTree
     }
 
     let mut waiting = &owners | &followers;
-    for job in spec.migration_jobs() {
+    // A job without a container was skipped, on the marks of data that has been replaced since.
+    let skipped = deployment.replicas.values().filter(|job| {
+        job.has_completed() && job.observed.container_id.is_none() && !job.service.is_one_off()
+    });
+    let jobs = spec.migration_jobs().chain(skipped.map(|job| &job.service));
+
+    for job in BTreeSet::from_iter(jobs) {
         if deployment.completed_job(job).is_some() && !deployment.has_migration(job) {
             retries::rerun_job(state, name, job);
 

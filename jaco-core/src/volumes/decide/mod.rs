@@ -1,6 +1,5 @@
 //! Decides the effect of the commands about volumes, their copies and migrations.
 
-pub(crate) mod backups;
 pub(crate) mod compose_origin;
 mod copy_findings;
 pub(crate) mod copy_records;

@@ -25,13 +25,16 @@ use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, NodeName};
 
 /// Begins a transfer, unless the state has changed since it was planned. A restore replaces the
-/// snapshots of an unfinished restore of the same volumes.
+/// snapshots of a failing restore of the same volumes.
 pub(crate) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> Result<(), Error> {
     let deployment = &new.deployment;
     let mut running = new.names();
     if let Some((id, old)) = running.find_map(|it| state.volume_copies.transfer(deployment, it)) {
         let is_retry = [old.kind, new.kind] == [TransferKind::Restore; 2]
-            && new.snapshots.keys().eq(old.snapshots.keys());
+            && new.snapshots.keys().eq(old.snapshots.keys())
+            && state.volume_copies.last_error(old).is_some()
+            && old.stage != TransferStage::Sending
+            && new.origin.is_none();
         if !is_retry {
             let message = format!(
                 "a {} of this volume is in progress; see `jaco volume status`, or end it with \
@@ -281,6 +284,8 @@ pub(super) fn end_stage(
         }
         (Ok(sent), TransferStage::Sending) => {
             (transfer.stage, transfer.snapshots) = (TransferStage::Loading, sent.clone());
+            // The new snapshots are in the repositories of its own volumes.
+            transfer.sources.clear();
         }
         // The stage is repeated after that work, and then has nothing left to load.
         (Ok(_), _) if transfer.awaited_work(state).is_some() => {}

@@ -7,6 +7,7 @@ use super::copy_records::change;
 use super::migrations;
 use crate::access::decide::events;
 use crate::cluster::audit::EventType;
+use crate::cluster::deployment::RevisionCause;
 use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::{DataStage, HookRun};
@@ -28,7 +29,9 @@ pub(crate) fn begin(
     hooks: &[HookRun],
 ) -> Result<Option<DataStage>, Error> {
     let spec = deployment.spec();
-    let is_replacement = deployment.revision().is_update() || deployment.is_rolled_back();
+    let is_restore = deployment.revision().cause == RevisionCause::Restore;
+    let is_replacement =
+        deployment.revision().is_update() || deployment.is_rolled_back() || is_restore;
     if is_replacement && let Some(partial) = previous.partial_restore() {
         return Err(partial.refusal(&spec.name));
     }
@@ -40,7 +43,7 @@ pub(crate) fn begin(
         .filter(|data| data.open_stage().is_some())
     {
         Some(data) if data.is_restore && data.is_running() && is_replacement => {
-            let message = "`jaco rollback --data` is still restoring; see `jaco volume status`";
+            let message = "data is still being restored; see `jaco volume status`";
             return Err(Error::new(ErrorCode::ValidationFailed, message)
                 .of_kind(ErrorKind::TransferRunning)
                 .with("field", "data"));
@@ -66,7 +69,8 @@ pub(crate) fn begin(
             .migration_jobs()
             .all(|job| deployment.has_migration(job));
     let is_risky = has_new_step || !is_going_back && may_convert_data(state, spec, &base.spec);
-    if pending.is_empty() || is_midway || !is_risky {
+    // A restore saves the data that it replaces.
+    if pending.is_empty() || is_midway || is_restore || !is_risky {
         return Ok(None);
     }
 

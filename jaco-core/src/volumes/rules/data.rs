@@ -75,7 +75,7 @@ pub(crate) fn check_adoption(
                     .arg(&target)
                     .literal("<file>")
                     .option("--node", node),
-                import = Suggestion::new("jaco backup import")
+                import = Suggestion::new("jaco volume import")
                     .arg(&target)
                     .literal("<file>")
             );

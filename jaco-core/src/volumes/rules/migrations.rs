@@ -4,7 +4,6 @@ use crate::cluster::command::Command;
 use crate::cluster::deployment::{Deployment, ReplicaState};
 use crate::cluster::rollout::Rollout;
 use crate::cluster::state::ClusterState;
-use crate::cluster::update_action::UpdateAction;
 use crate::cluster::volume_copies::{CopyStep, TransferKind};
 use crate::error::{Error, ErrorKind};
 use crate::id::{DeploymentName, HookKind, ServiceName};
@@ -56,7 +55,7 @@ pub(crate) fn check(
             any()
         }
         Command::Apply { spec, .. } => left_behind(state, deployment, spec),
-        Command::SteerUpdate(_, UpdateAction::RollBackData(..)) => any(),
+        Command::GoBack(order) if order.replaces_live_data() => any(),
         _ => None,
     };
 

@@ -19,6 +19,7 @@ use crate::cluster::volume_copies::{
     Arrival, CopyKind, CopyRecord, SnapshotStore, TransferKind, TransferStage, VolumeSnapshot,
 };
 use crate::cluster::volumes::InstanceState;
+use crate::id::ServiceName;
 use crate::id::{DeploymentName, NodeName, ReplicaId};
 use crate::notice::Notice;
 use crate::placement::volume_group::VolumeGroup;
@@ -55,6 +56,12 @@ pub struct CopyRow {
     pub deployment: DeploymentName,
     /// The volume's key in the compose file.
     pub volume: String,
+    /// Its name in Docker and in the store.
+    #[serde(default)]
+    pub engine_name: String,
+    /// The services that mount it.
+    #[serde(default)]
+    pub services: Vec<ServiceName>,
     /// The node that has the volume, or `None` before its first use.
     pub node: Option<NodeName>,
     /// The newest backup.
@@ -261,6 +268,12 @@ fn row(
     CopyRow {
         deployment: deployment.name.clone(),
         volume: key.to_owned(),
+        engine_name: name.to_owned(),
+        services: group
+            .spec
+            .mounting(key)
+            .map(|(name, _)| name.clone())
+            .collect(),
         node: node.cloned(),
         backup: record.backup.clone(),
         tested_at: record.tested.as_ref().map(|it| it.at),

@@ -15,6 +15,7 @@ use jaco_core::node::containers::unnamed_volumes::UnnamedVolumes;
 use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::containers::{desired, request};
 use jaco_core::ports::container_runtime::ContainerRequest;
+use jaco_testkit::builders::revert;
 use jaco_testkit::builders::{Cluster, try_command};
 
 use crate::support::{JACO, Project, shop, updates};
@@ -84,10 +85,7 @@ fn stored_label_has_no_effect_and_blocks_no_command() {
             bundle: Arc::new(bundle),
             origin: ApplyOrigin::Files,
         };
-        let rollback = Command::Rollback {
-            deployment: "shop".into(),
-            to: Some(1),
-        };
+        let rollback = revert("shop".into(), Some(1));
 
         let mut cluster = Cluster::of(1);
         for command in [apply, shop::scale("web", 0), rollback] {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jaco_core::cluster::volume_copies::SnapshotIds;
 use jaco_core::cluster::volume_copies::VolumeSnapshot;
 use jaco_core::ports::volume_copies::VolumeWorker;
 use jaco_core::ports::volume_worker::SnapshotLabel;
@@ -134,6 +135,17 @@ impl CopySession<'_> {
         Ok(snapshots)
     }
 
+    /// Takes a snapshot of each volume, which nothing writes to, and reads it back.
+    pub(super) async fn capture_verified(&mut self) -> Result<SnapshotIds, CopyError> {
+        let saved = snapshot_ids(self.capture(Writers::Stopped).await?);
+
+        for (volume, snapshot) in &saved {
+            self.perform(volume, WorkerJob::Verify(snapshot.clone()))
+                .await?;
+        }
+        Ok(saved)
+    }
+
     /// Takes the snapshots that become the next generation of the volumes.
     pub(super) async fn capture_generation(
         &mut self,
@@ -168,4 +180,11 @@ impl CopySession<'_> {
         let failed = |error| CopyError::Failed(format!("cannot remove old snapshots: {error}"));
         removed.await.map(drop).map_err(failed)
     }
+}
+
+pub(super) fn snapshot_ids(snapshots: TakenSnapshots) -> SnapshotIds {
+    snapshots
+        .into_iter()
+        .map(|(volume, snapshot)| (volume, snapshot.id))
+        .collect()
 }

@@ -1,13 +1,16 @@
-//! Removes private data from the volumes of a new preview, before any of its containers starts.
+//! Removes private data from a backup, before a preview or another deployment gets it.
 //!
-//! Production's data is never in the preview's volume. The snapshot goes to a scratch volume, and
+//! Production's data is never in their volumes. The snapshot goes to a scratch volume, and
 //! the command fills an empty volume from it.
 
 use std::collections::BTreeMap;
 
 use jaco_core::cluster::volume_copies::Transfer;
+use jaco_core::cluster::volume_copies::{SnapshotIds, TransferStage};
 use jaco_core::deployments::previews;
+use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::VolumeSpec;
+use jaco_core::ports::volume_worker::WorkerJob;
 use jaco_core::volumes::presence::mark_created;
 use jaco_core::volumes::tasks::CopyTask;
 
@@ -15,12 +18,12 @@ use super::copier::Copier;
 use super::work::CopyResult;
 use crate::services::copy_error::CopyError;
 
-/// The scratch volumes that scrubs read, by the Docker name of the volume that each fills.
-pub(super) type ScrubInputs = BTreeMap<String, VolumeSpec>;
+/// Scratch volumes, by the Docker name of the volume that each stands in for.
+pub(super) type ScratchVolumes = BTreeMap<String, VolumeSpec>;
 
 impl Copier {
     /// Names a scratch volume for each volume of a transfer that has `scrub_from`.
-    pub(super) fn scrub_inputs(&self, task: &CopyTask, transfer: &Transfer) -> ScrubInputs {
+    pub(super) fn scrub_inputs(&self, task: &CopyTask, transfer: &Transfer) -> ScratchVolumes {
         let paths = previews::scrub_sources(&self.member.state(), transfer);
 
         self.mounts(task, true)
@@ -31,24 +34,97 @@ impl Copier {
             .collect()
     }
 
-    pub(super) async fn scrub(
+    /// Names a scratch volume for each volume that is about to get another deployment's backup.
+    pub(super) fn scrub_outputs(&self, task: &CopyTask, transfer: &Transfer) -> ScratchVolumes {
+        let is_due = transfer.origin.is_some() && transfer.stage == TransferStage::Sending;
+        let volumes = self.mounts(task, true).volumes.into_iter();
+
+        volumes
+            .filter(|_| is_due)
+            .map(|(name, volume)| (name, self.helpers.scratch(&volume)))
+            .collect()
+    }
+
+    /// Fills the volumes of a new preview from `inputs`.
+    pub(super) async fn scrub_preview(
         &self,
         task: &CopyTask,
         id: u64,
         transfer: &Transfer,
-        inputs: &ScrubInputs,
+        inputs: &ScratchVolumes,
     ) -> CopyResult {
         let Some(parent) = transfer.deployment.parent() else {
             return Ok(());
         };
 
+        for volume in inputs.keys() {
+            self.create_empty(task, id, volume).await?;
+        }
+        self.scrub(&parent, transfer, inputs, &ScratchVolumes::new())
+            .await
+    }
+
+    /// Scrubs the backups of a transfer's origin, and stores the results as snapshots of its own
+    /// volumes.
+    pub(super) async fn store_scrubbed(
+        &self,
+        task: &CopyTask,
+        transfer: &Transfer,
+        inputs: &ScratchVolumes,
+        outputs: &ScratchVolumes,
+    ) -> Result<SnapshotIds, CopyError> {
+        let origin = transfer.origin.as_ref().unwrap_or(&task.deployment);
+        let mut mounts = self.mounts(task, true);
+
+        // The worker finds a volume under the name of the repository that it reads.
+        mounts.volumes = outputs
+            .iter()
+            .map(|(name, output)| {
+                (
+                    transfer.sources[name].clone(),
+                    inputs.get(name).unwrap_or(output).clone(),
+                )
+            })
+            .collect();
+        let mut session = self
+            .session(task, &mounts, self.store.open(origin)?)
+            .await?;
+        for (name, snapshot) in &transfer.snapshots {
+            let restore = WorkerJob::Restore(snapshot.clone());
+            session.perform(&transfer.sources[name], restore).await?;
+        }
+        session.worker.close().await;
+
+        // A writable worker creates its volumes, with their labels.
+        mounts.volumes.clone_from(outputs);
+        self.start_worker(&mounts).await?.close().await;
+        self.scrub(origin, transfer, inputs, outputs).await?;
+
+        let mut session = self.session(task, &mounts, self.in_store(task)?).await?;
+        self.pin_repositories(&mut session).await?;
+        // The result is no backup of the target, so only its ID may select it.
+        session.is_replaced = true;
+        let stored = session.capture_verified().await?;
+
+        session.worker.close().await;
+        Ok(stored)
+    }
+
+    /// Runs the commands of `source`. Each fills its volume, or the one in `outputs` instead.
+    async fn scrub(
+        &self,
+        source: &DeploymentName,
+        transfer: &Transfer,
+        inputs: &ScratchVolumes,
+        outputs: &ScratchVolumes,
+    ) -> CopyResult {
         let state = self.member.state();
         let scrubs = previews::scrubs(&state, transfer)?;
         let paths = previews::scrub_sources(&state, transfer);
         drop(state);
 
         let changed = || {
-            let reason = "`scrub_from` changed during the restore; run `jaco preview up` again";
+            let reason = "`scrub_from` changed during the restore; repeat the command";
             CopyError::Failed(reason.to_owned())
         };
         if paths.keys().ne(inputs.keys()) {
@@ -65,11 +141,13 @@ impl Copier {
                 .get(&volume)
                 .zip(paths.get(&volume))
                 .ok_or_else(changed)?;
-            self.create_empty(task, id, &volume).await?;
+            let output = outputs
+                .get(&volume)
+                .map_or(&volume, |output| &output.engine_name);
             let filled = self
                 .helpers
-                .derive_volume(&volume, &scrub, &input.engine_name, path);
-            let (code, output) = self.redact_outcome(&parent, filled.await).await?;
+                .derive_volume(output, &scrub, &input.engine_name, path);
+            let (code, output) = self.redact_outcome(source, filled.await).await?;
             if code != 0 {
                 // The output may quote production's data, and the preview's token reads the error.
                 tracing::warn!(

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::capture::snapshot_ids;
 use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyFinding, CopyKind, SnapshotIds, Transfer, TransferKind, TransferStage,
 };
@@ -19,9 +20,9 @@ use jaco_core::volumes::presence::mark_created;
 use jaco_core::volumes::restores::newer_standby;
 use jaco_core::volumes::tasks::CopyTask;
 
-use super::capture::{CopySession, TakenSnapshots, Writers};
+use super::capture::Writers;
 use super::copier::Copier;
-use super::scrub::ScrubInputs;
+use super::scrub::ScratchVolumes;
 use super::work::{CopyResult, volume_ids};
 use crate::services::copy_error::CopyError;
 
@@ -37,10 +38,11 @@ struct SnapshotLoad {
 impl Copier {
     pub(super) async fn stage(&self, task: &CopyTask, id: u64, transfer: &Transfer) -> CopyResult {
         let inputs = self.scrub_inputs(task, transfer);
-        let stage = self.run_stage(task, id, transfer, &inputs);
+        let outputs = self.scrub_outputs(task, transfer);
+        let stage = self.run_stage(task, id, transfer, &inputs, &outputs);
         let mut done = self.while_wanted(task, stage).await;
 
-        for scratch in inputs.values() {
+        for scratch in inputs.values().chain(outputs.values()) {
             let discarded = self.discard_scratch(&scratch.engine_name).await;
             done = done.and(discarded);
         }
@@ -52,7 +54,8 @@ impl Copier {
         task: &CopyTask,
         id: u64,
         transfer: &Transfer,
-        inputs: &ScrubInputs,
+        inputs: &ScratchVolumes,
+        outputs: &ScratchVolumes,
     ) -> CopyResult {
         let _slot = match transfer.stage {
             _ if let Some(parent) = task.deployment.parent() => {
@@ -80,10 +83,13 @@ impl Copier {
                     self.request_test(task, transfer).await;
                 }
                 loaded.map_err(|error| with_advice(error, transfer))?;
-                self.scrub(task, id, transfer, inputs).await?;
+                self.scrub_preview(task, id, transfer, inputs).await?;
                 transfer.snapshots.clone()
             }
             (_, TransferKind::Move) => self.send(task, transfer).await?,
+            (TransferStage::Sending, _) => {
+                self.store_scrubbed(task, transfer, inputs, outputs).await?
+            }
             _ => self.save(task, transfer, id).await.map_err(|error| {
                 CopyError::Failed(format!(
                     "cannot save the current data: {error}; to restore without saving it, pass \
@@ -130,13 +136,13 @@ impl Copier {
 
         if transfer.stage == TransferStage::Sending {
             let sent = session.capture(Writers::Running { pause: None }).await?;
-            return Ok(ids(sent));
+            return Ok(snapshot_ids(sent));
         }
 
         session.worker.set_urgent(true).await;
         let sent = session.capture(Writers::Stopped).await?;
         self.report_warnings(task, &session.warnings).await;
-        Ok(ids(sent))
+        Ok(snapshot_ids(sent))
     }
 
     /// Stores the data that a restore is about to replace, and reads it back.
@@ -180,13 +186,13 @@ impl Copier {
         session.is_replaced = true;
         session.worker.set_urgent(true).await;
 
-        let saved = match save_verified(&mut session).await {
+        let saved = match session.capture_verified().await {
             // The snapshot refers to damaged data of earlier ones.
             Err(CopyError::Damaged(_)) => {
                 for volume in task.names() {
                     session.perform(volume, WorkerJob::Repair).await?;
                 }
-                save_verified(&mut session).await?
+                session.capture_verified().await?
             }
             saved => saved?,
         };
@@ -200,7 +206,7 @@ impl Copier {
         task: &CopyTask,
         id: u64,
         transfer: &Transfer,
-        inputs: &ScrubInputs,
+        inputs: &ScratchVolumes,
     ) -> CopyResult {
         let mut mounts = self.mounts(task, true);
         for volume in mounts.volumes.values_mut() {
@@ -405,23 +411,6 @@ fn loads(transfer: &Transfer) -> Vec<SnapshotLoad> {
         })
     });
     loads.collect()
-}
-
-async fn save_verified(session: &mut CopySession<'_>) -> Result<SnapshotIds, CopyError> {
-    let saved = ids(session.capture(Writers::Stopped).await?);
-    for (volume, snapshot) in &saved {
-        session
-            .perform(volume, WorkerJob::Verify(snapshot.clone()))
-            .await?;
-    }
-    Ok(saved)
-}
-
-fn ids(snapshots: TakenSnapshots) -> SnapshotIds {
-    snapshots
-        .into_iter()
-        .map(|(volume, snapshot)| (volume, snapshot.id))
-        .collect()
 }
 
 /// Adds the way out to the failures that a retry does not cure.

@@ -1,15 +1,16 @@
 //! The everyday work of an operator, and the few repairs that the documentation leaves to one.
 
+use crate::builders::revert;
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::deployments::rollouts::report as rollout;
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::ServiceKind;
 use jaco_core::status::overview::{DeploymentStatus, status};
-use jaco_core::volumes::restores::RestoreOptions;
 
 use super::client::Operator;
 use crate::sim::manifests::{self, CRASHING_IMAGE, TENANT, UNPULLABLE_IMAGE};
@@ -23,9 +24,8 @@ impl Operator {
             && let Some(saved) = report.saved_data.first()
             && dice.one_in(2)
         {
-            let undo = UpdateAction::RollBackData(saved.revision, RestoreOptions::default());
-            self.write(self.admin(), Command::SteerUpdate(name.into(), undo))
-                .await?;
+            let undo = RollbackOrder::new(name.into(), RollbackScope::Data, Some(saved.revision));
+            self.write(self.admin(), Command::go_back(undo)).await?;
             self.cluster.checks.count("rollbacks with data");
             return Ok(());
         }
@@ -54,10 +54,7 @@ impl Operator {
                 service: None,
                 recreate: false,
             },
-            6 => Command::Rollback {
-                deployment,
-                to: None,
-            },
+            6 => revert(deployment, None),
             7 if matches!(name, "web" | "batch" | "large" | "agent") => {
                 Command::Delete { deployment }
             }

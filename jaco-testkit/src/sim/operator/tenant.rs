@@ -1,5 +1,6 @@
 //! A user with a token for one deployment, who names what belongs to others.
 
+use crate::builders::revert;
 use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
 use jaco_core::error::Error;
@@ -40,10 +41,7 @@ impl Operator {
                 service: None,
                 recreate: true,
             },
-            2 => Command::Rollback {
-                deployment,
-                to: None,
-            },
+            2 => revert(deployment, None),
             3 => Command::VolumeCopies(transfers::plan_move(
                 &self.cluster.state(),
                 &data_volume(other),

@@ -11,14 +11,13 @@ use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::error::Error;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::ports::backup_store::BackupFile;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::{
     FileCall, RepositoryFiles, VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts,
 };
 use jaco_core::ports::volume_store::{LocalVolume, VolumeEntries, VolumeStore};
 use jaco_core::ports::volume_worker::{JobFailure, JobOutcome, JobRequest};
-use jaco_core::ports::{BackupStore, BackupStoreError, RuntimeError};
+use jaco_core::ports::{BackupStoreError, RuntimeError};
 use jaco_core::time::Timestamp;
 use jaco_daemon::ports::{BackupError, BackupMedia};
 use tokio::time::sleep;
@@ -186,20 +185,12 @@ impl VolumeWorker for SlowWorker {
 }
 
 impl BackupMedia for HostAccess {
-    fn store(&self, destination: &Destination) -> Result<Box<dyn BackupStore>, BackupError> {
-        Absent.store(destination)
-    }
-
     fn repositories(&self, _: &Destination) -> Result<Arc<dyn RepositoryFiles>, BackupError> {
         Ok(Arc::new(self.clone()))
     }
 
     fn write(&self, meta: &BackupMeta, state: &ClusterState) -> Result<Box<dyn Archive>, Error> {
         Absent.write(meta, state)
-    }
-
-    fn restore(&self, file: Box<dyn BackupFile>) -> Result<ClusterState, Error> {
-        Absent.restore(file)
     }
 }
 

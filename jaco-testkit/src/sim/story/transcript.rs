@@ -120,6 +120,8 @@ pub(crate) struct SiteVisit {
     pub(crate) is_in_maintenance: bool,
     /// The password that the route accepts.
     pub(crate) login: Option<usize>,
+    /// The number of times that the admitted addresses have been narrowed.
+    pub(crate) restrictions: u32,
     /// The answer of each replica that a request can reach.
     pub(crate) answers: Vec<SiteAnswer>,
     /// The releases that the clients of this second got.
@@ -153,6 +155,8 @@ pub(crate) struct ProcessRecord {
     pub(crate) setting: Option<u32>,
     pub(crate) secret: Option<usize>,
     pub(crate) variable: Option<usize>,
+    /// The number of rotations of each password that it has from the project.
+    pub(crate) passwords: Vec<u32>,
     /// The database as it was at the start, if it ran.
     pub(crate) found: Option<DatabaseFile>,
     pub(crate) began: Duration,

@@ -6,6 +6,12 @@ import { ago, bytes, clock, prose } from "./format.js";
 import { hasCondition, pageOf } from "./model.js";
 import { cautions, commitPlan, plan, steps } from "./plans.js";
 
+/// Shows the plan of a rollback or a restore, which the cluster refuses once it has changed.
+const WAY_BACK = {
+  plan: ({ lines }) => lines.map((line) => h("div", null, prose(line))),
+  pin: ({ id }) => ({ plan: id }),
+};
+
 const NEXT_APPLY = "Containers change only when you apply the variables or deploy, and only if "
   + "`environment` in jaco.yaml lists `cluster`.";
 
@@ -75,23 +81,13 @@ export function backUp({ deployment, volume }) {
 }
 
 export function restore({ deployment, volume }, snapshot) {
-  const age = [`${clock(snapshot.at)} (`, ago(snapshot.at), `, ${bytes(snapshot.bytes)})`];
-
   ask({
     title: `Restore ${deployment}/${volume}?`,
     text: "The application loses everything that it has written since this backup.",
     verb: "Restore",
     isRisky: true,
     change: () => ({ action: "restore", deployment, volume, snapshot: snapshot.id }),
-    plan: ({ notices }) => [
-      steps([
-        ["Stop", "busy", "the services that mount the volume"],
-        ["Save", "idle", "the current data as a backup, if its node is up"],
-        ["Replace", "bad", [h("b", null, volume), " with the backup of ", age]],
-        ["Start", "good", "the services again"],
-      ]),
-      cautions(notices),
-    ],
+    ...WAY_BACK,
     done: `Restoring ${volume}`,
   });
 }
@@ -162,18 +158,13 @@ export function scale(deployment, { service, wanted, data_per_replica: isSplit }
 }
 
 /// Shows the plan of a rollback. `scope` is `release`, or `revision` to restore its sizes too.
-export async function rollback(deployment, to, scope) {
-  const { from, lines } = await fetch(`api/rollback/${deployment}/${to}/${scope}`)
-    .then((response) => response.json())
-    .catch(() => ({}));
-  const action = scope === "release" ? "rollback_release" : "rollback";
-
+export function rollback(deployment, to, scope) {
   ask({
     title: `Roll ${deployment} back to revision ${to}?`,
     text: "Data in volumes is not changed. Commits and image updates wait until you resume them.",
-    details: lines?.map((line) => h("div", null, prose(line))),
     verb: "Roll back",
-    change: () => ({ action, deployment, from, to }),
+    change: () => ({ action: "rollback", deployment, to, release: scope === "release" }),
+    ...WAY_BACK,
     done: `Rolling back ${deployment}`,
   });
 }

@@ -62,9 +62,7 @@ function volumeCard(row, stored) {
 }
 
 function backups(row, { volumes: stored, tests, foreign }) {
-  // The store uses Docker's names, which a node that is down does not report.
-  const own = Object.values(stored).find((all) => all.some(({ id }) => id === row.backup?.id))
-    ?? stored[row.engineName] ?? [];
+  const own = stored[row.engine_name] ?? [];
 
   const entries = own.toReversed().map((snapshot) => entry({
     key: snapshot.id,
@@ -92,11 +90,11 @@ function merged(copies, onNodes) {
   const rows = new Map(copies.map((row) =>
     [row.volume, { ...row, nodes: new Set([row.node].filter(Boolean)) }]));
 
-  for (const { volume, node, used_by: users, engine_name: engineName } of onNodes) {
+  for (const { volume, node, used_by: users, engine_name } of onNodes) {
     if (!rows.has(volume)) {
       rows.set(volume, { volume, nodes: new Set() });
     }
-    rows.get(volume).engineName = engineName;
+    rows.get(volume).engine_name ??= engine_name;
     // An unused copy of a volume with a node is its standby copy, or an old one.
     if (users.length > 0 || !rows.get(volume).node) {
       rows.get(volume).nodes.add(node);

@@ -119,6 +119,12 @@ fn look(state: &AppState, route: Option<&Route>) -> SiteVisit {
             let users = &policy.rules.basic_auth.as_ref()?.content;
             number_in(policy.blobs.get(users)?.bytes()?)
         }),
+        restrictions: policy
+            .and_then(|policy| {
+                let block = policy.rules.allow.first()?.to_string();
+                block.rsplit('/').next()?.parse().ok()
+            })
+            .unwrap_or(0),
         answers: upstreams
             .filter_map(|upstream| answer(state, upstream))
             .collect(),

@@ -17,6 +17,8 @@ pub(crate) const EXTERNAL_VOLUME: &str = "company-db";
 pub(crate) const PROJECT_PATH: &str = "./db";
 pub(crate) const RENAMED_VOLUME: &str = "db-data";
 
+pub(crate) const PASSWORD_FILE: &str = "password.txt";
+
 /// A schedule that is never due during a story.
 const RARELY: &str = "0 12 1 6 *";
 
@@ -57,6 +59,10 @@ impl AppFiles<'_> {
         if self.has(Login) {
             jaco["routes"][0]["basic_auth"] = json!("users");
         }
+        if self.checkout.restrictions > 0 {
+            let block = format!("10.0.0.0/{}", self.checkout.restrictions);
+            jaco["routes"][0]["allow"] = json!([block]);
+        }
         if self.has(Variables) {
             jaco["environment"] = json!(["cluster"]);
         }
@@ -84,6 +90,9 @@ impl AppFiles<'_> {
         let mut compose = json!({});
         if self.has(Secret) {
             compose["secrets"]["key"] = json!({"external": true});
+        }
+        if self.has(LocalPasswords) {
+            compose["secrets"]["password"] = json!({"file": PASSWORD_FILE});
         }
         if self.has(Database)
             && ![HostPath, ProjectPath, Unnamed]
@@ -207,8 +216,13 @@ impl AppFiles<'_> {
         if self.has(Variables) {
             service["environment"]["MODE"] = json!("${MODE:-}");
         }
-        if self.has(Secret) {
-            service["secrets"] = json!(["key"]);
+        let secrets = [(Secret, "key"), (LocalPasswords, "password")];
+        let mounted = secrets
+            .into_iter()
+            .filter(|(feature, _)| self.has(*feature));
+        service["secrets"] = mounted.map(|(_, name)| name).collect();
+        if self.has(LocalPasswords) {
+            service["environment"]["PASSWORD"] = json!("${PASSWORD}");
         }
         if self.has(Healthcheck) {
             service["healthcheck"] = healthcheck();

@@ -1,5 +1,6 @@
-//! The project's folder. Besides the manifests, it has the first file of the database.
+//! The project's folder: the first file of the database, and the files with passwords.
 
+use super::files::PASSWORD_FILE;
 use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::is_same_path;
 use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
@@ -7,14 +8,32 @@ use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 use super::files::PROJECT_PATH;
 use crate::sim::manifests::VOLUME_FILE;
 
+const PASSWORD_PREFIX: &str = "password";
 const EMPTY_DATABASE: &[u8] = b"{}";
 
-pub(crate) struct AppFolder(pub(crate) ProjectInputs);
+pub(crate) struct AppFolder {
+    pub(crate) inputs: ProjectInputs,
+    pub(crate) rotations: u32,
+}
 
 impl ProjectFiles for AppFolder {
     fn read_up_to(&self, path: &str, _: usize) -> Result<Vec<u8>, FileError> {
-        is_same_path(path, &format!("{PROJECT_PATH}/{VOLUME_FILE}"))
-            .then(|| EMPTY_DATABASE.to_vec())
+        let password = format!("{PASSWORD_PREFIX}{}", self.rotations);
+        let files = [
+            (
+                format!("{PROJECT_PATH}/{VOLUME_FILE}"),
+                EMPTY_DATABASE.to_vec(),
+            ),
+            (
+                ".env".to_owned(),
+                format!("PASSWORD={password}").into_bytes(),
+            ),
+            (PASSWORD_FILE.to_owned(), password.into_bytes()),
+        ];
+
+        files
+            .into_iter()
+            .find_map(|(name, bytes)| is_same_path(path, &name).then_some(bytes))
             .ok_or(FileError::NotFound)
     }
 
@@ -35,6 +54,15 @@ impl ProjectFiles for AppFolder {
     }
 
     fn inputs(&self) -> Option<&ProjectInputs> {
-        Some(&self.0)
+        Some(&self.inputs)
     }
+}
+
+/// Returns the number of rotations that a password of the project has had.
+pub(super) fn rotations_of(password: &[u8]) -> Option<u32> {
+    str::from_utf8(password)
+        .ok()?
+        .strip_prefix(PASSWORD_PREFIX)?
+        .parse()
+        .ok()
 }

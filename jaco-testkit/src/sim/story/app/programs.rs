@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::folder::rotations_of;
 use clap::ValueEnum;
 use jaco_core::ports::container_runtime::{ContainerRequest, HealthStatus};
 use tokio::time::sleep;
@@ -93,6 +94,13 @@ fn describe(state: &AppState, host: &SimHost, request: &ContainerRequest) -> Pro
             .environment
             .get("MODE")
             .and_then(|value| number_in(value.as_bytes())),
+        passwords: request
+            .contents
+            .values()
+            .filter_map(|content| content.bytes())
+            .chain(spec.environment.get("PASSWORD").map(String::as_bytes))
+            .filter_map(rotations_of)
+            .collect(),
         found: state
             .find(AppRole::Db, is_preview)
             .map(|database| database.read()),

@@ -27,14 +27,14 @@ fn stop_stands(story: &Transcript, settled: &StepRecord) -> Objection {
                 target.is_none_or(|target| target == role || target.depends_on(role))
             }
             UserAction::Scale(scaled, _) => scaled == role,
-            UserAction::Undelete => true,
-            _ => {
-                action.stops(role)
-                    || action.is_apply()
-                    || action.goes_back()
-                    || action.deploys_branch()
-            }
+            _ => action.stops(role) || action.is_apply() || action.deploys_branch(),
         })?;
+        let revives =
+            |action| matches!(action, UserAction::Undelete | UserAction::RestoreDeployment);
+        given(
+            stop.action() != UserAction::Delete
+                || !story.happened(stop.began..settled.ended, revives),
+        )?;
         given(
             stop.action().stops(role) && stop.is_accepted() && story.count(role, settled.ended) > 0,
         )?;
@@ -70,7 +70,13 @@ fn last_switch(story: &Transcript, at: Duration) -> Option<&StepRecord> {
 fn maintenance_stands(story: &Transcript, step: &StepRecord) -> Objection {
     let site = &step.after.site;
     let switch = last_switch(story, site.at);
-    given(switch.is_none_or(|switch| switch.action() != UserAction::Undelete))?;
+    let is_revived = |switch: &StepRecord| match switch.action() {
+        UserAction::Delete => story.happened(switch.began..site.at, |action| {
+            action == UserAction::RestoreDeployment
+        }),
+        action => action == UserAction::Undelete,
+    };
+    given(!switch.is_some_and(is_revived))?;
     given(site.is_routed && story.is_calm(step.ended..site.at))?;
     given(
         switch.is_none_or(|switch| switch.has_succeeded() && switch.ended + seconds(1) < site.at),
@@ -207,9 +213,8 @@ fn paused_source_stays_paused(story: &Transcript, settled: &StepRecord) -> Objec
                         {
                             false
                         }
-                        PauseSource | Delete | Rollback | RollbackData | Abort => {
-                            !since(ResumeSource) && !is_synced && !is_new
-                        }
+                        PauseSource | Delete | Rollback | RollbackData | RestoreDeployment
+                        | Abort => !since(ResumeSource) && !is_synced && !is_new,
                         _ => false,
                     }
                 });

@@ -11,6 +11,7 @@ mod effects;
 mod facts;
 mod host_loss;
 mod previews;
+mod protection;
 mod rights;
 mod success;
 mod trouble;
@@ -21,7 +22,7 @@ use self::breach::{Breach, PromiseRule};
 use super::transcript::Transcript;
 
 /// The rules, with the number of their promise.
-const PROMISES: [(u8, &[PromiseRule]); 12] = [
+const PROMISES: [(u8, &[PromiseRule]); 13] = [
     (1, success::RULES),
     (1, effects::RULES),
     (1, updates::RULES),
@@ -31,6 +32,7 @@ const PROMISES: [(u8, &[PromiseRule]); 12] = [
     (4, data::WRITER_RULES),
     (5, way_back::RULES),
     (6, decisions::RULES),
+    (6, protection::RULES),
     (7, rights::RULES),
     (7, previews::ISOLATION_RULES),
     (8, host_loss::RULES),

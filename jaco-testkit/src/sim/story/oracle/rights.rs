@@ -38,6 +38,7 @@ fn token_stays_inside(story: &Transcript, step: &StepRecord) -> Objection {
                 | AddReceiver
                 | IssueToken(_)
                 | RevokeSourceToken
+                | RestoreDeployment
         ),
     };
     expect(is_allowed, "a token does what its rights do not allow")

@@ -148,10 +148,7 @@ fn rollback_keeps_variables(
     change: &StepRecord,
     settled: &StepRecord,
 ) -> Objection {
-    given(matches!(
-        change.action(),
-        UserAction::Rollback | UserAction::RollbackData
-    ))?;
+    given(change.action().goes_back())?;
     given(story.began_soundly(change) && settled.after.is_sound())?;
     let old = story.running(AppRole::Web, change.began).last()?;
     let new = story.running(AppRole::Web, settled.ended).last()?;

@@ -62,6 +62,7 @@ pub(crate) enum UserAction {
     SetStore,
     SnapshotVolume,
     RestoreVolume,
+    RestoreDeployment,
     MoveVolume,
     PromoteVolume,
     CancelTransfer,
@@ -108,6 +109,8 @@ const FIXED: &[(UserAction, &str)] = &[
     ),
     (UserAction::Edit(FileEdit::RenameVolume), "edit volume-name"),
     (UserAction::Edit(FileEdit::BindKind), "edit bind-kind"),
+    (UserAction::Edit(FileEdit::Passwords), "edit passwords"),
+    (UserAction::Edit(FileEdit::Restriction), "edit allow"),
     (UserAction::Host(HostEvent::PowerOn), "power on"),
     (
         UserAction::Host(HostEvent::BusyVolumes),
@@ -166,6 +169,7 @@ const FIXED: &[(UserAction, &str)] = &[
     (UserAction::SetStore, "jaco backup store /store"),
     (UserAction::SnapshotVolume, "jaco backup create shop/data"),
     (UserAction::RestoreVolume, "jaco backup restore shop/data"),
+    (UserAction::RestoreDeployment, "jaco backup restore shop"),
     (UserAction::MoveVolume, "jaco volume move shop/data"),
     (UserAction::PromoteVolume, "jaco volume promote shop/data"),
     (UserAction::CancelTransfer, "jaco volume cancel shop/data"),
@@ -251,7 +255,7 @@ impl UserAction {
             Self::RemoveSource => "Source/Remove",
             Self::SetStore => "Volume/SetStore",
             Self::SnapshotVolume => "Volume/Snapshot",
-            Self::RestoreVolume => "Volume/RestoreSnapshot",
+            Self::RestoreVolume | Self::RestoreDeployment => "Volume/RestoreSnapshot",
             Self::MoveVolume => "Volume/MoveTo",
             Self::PromoteVolume => "Volume/Promote",
             Self::CancelTransfer => "Volume/Cancel",
@@ -268,7 +272,10 @@ impl UserAction {
     }
 
     pub(crate) fn goes_back(self) -> bool {
-        matches!(self, Self::Rollback | Self::RollbackData | Self::Abort)
+        matches!(
+            self,
+            Self::Rollback | Self::RollbackData | Self::Abort | Self::RestoreDeployment
+        )
     }
 
     /// Returns true if a person deploys the branch with this command.
@@ -283,7 +290,11 @@ impl UserAction {
     pub(crate) fn replaces_data(self) -> bool {
         matches!(
             self,
-            Self::RollbackData | Self::RestoreVolume | Self::PromoteVolume | Self::RemoveVolume
+            Self::RollbackData
+                | Self::RestoreVolume
+                | Self::RestoreDeployment
+                | Self::PromoteVolume
+                | Self::RemoveVolume
         )
     }
 

@@ -25,6 +25,10 @@ pub(crate) enum FileEdit {
     RenameVolume,
     /// Sets the database's folder of the project to `data`.
     BindKind,
+    /// Rotates the password in `.env`, and the secret that is a file of the project.
+    Passwords,
+    /// Admits fewer addresses to the route.
+    Restriction,
     /// Constrains the database to the host with this number.
     Constraint(u32),
 }
@@ -42,6 +46,8 @@ pub(crate) struct Checkout {
     pub(crate) is_volume_renamed: bool,
     pub(crate) is_bind_data: bool,
     pub(crate) constraint: Option<u32>,
+    pub(crate) rotations: u32,
+    pub(crate) restrictions: u32,
 }
 
 impl Checkout {
@@ -60,6 +66,8 @@ impl Checkout {
         is_volume_renamed: false,
         is_bind_data: false,
         constraint: None,
+        rotations: 0,
+        restrictions: 0,
     };
 
     pub(crate) fn edit(&mut self, edit: FileEdit) {
@@ -73,6 +81,8 @@ impl Checkout {
                 self.has_broken_script = false;
             }
             FileEdit::Setting => self.setting += 1,
+            FileEdit::Passwords => self.rotations += 1,
+            FileEdit::Restriction => self.restrictions += 1,
             FileEdit::Replicas(count) => self.replicas = count,
             FileEdit::WrongPort => self.has_wrong_port = true,
             FileEdit::BrokenScript => self.has_broken_script = true,

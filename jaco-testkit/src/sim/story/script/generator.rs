@@ -48,7 +48,8 @@ fn percentage(feature: ProjectFeature) -> usize {
     match feature {
         Database | PreStart | MigrationJob | Backup | OnUpdate | AutoUpdate => 65,
         Healthcheck | PromoteAfter | ExternalVolume => 50,
-        Worker | Verify | Canary | TimedCanary | Secret | Variables | StrictSchema => 30,
+        Worker | Verify | Canary | TimedCanary | Secret | Variables | StrictSchema
+        | LocalPasswords => 30,
         Login | Source | MovingTag | SharedVolume => 20,
         Standby | Schedule | Previews | Api => 14,
         StopFirst | PauseOnFailure | Build | ProjectPath | Unnamed | HostPath => 10,
@@ -189,7 +190,7 @@ impl StoryWriter {
     fn subjects(&self) -> Vec<StorySubject> {
         use ProjectFeature::*;
 
-        let weights: [(StorySubject, bool, usize); 17] = [
+        let weights: [(StorySubject, bool, usize); 18] = [
             (Self::release, true, 2),
             (Self::edit, true, 2),
             (Self::go_back, true, 3),
@@ -200,6 +201,11 @@ impl StoryWriter {
             (Self::steer_canary, self.has(Canary), 5),
             (Self::rotate_secret, self.has(Secret) || self.has(Login), 5),
             (Self::change_variable, self.has(Variables), 4),
+            (
+                Self::protect,
+                !self.has(Source),
+                2 + 5 * self.count(LocalPasswords),
+            ),
             (Self::steer_source, self.has(Source), 6),
             (Self::preview, self.has(Previews), 12),
             (
@@ -310,7 +316,33 @@ impl StoryWriter {
                 UserAction::RollbackData,
                 7 * self.count(ProjectFeature::OnUpdate),
             ),
+            (
+                UserAction::RestoreDeployment,
+                2 * self.count(ProjectFeature::Backup),
+            ),
         ])]
+    }
+
+    /// Deploys new passwords or a restriction, often with a release, and then often goes back.
+    fn protect(&self) -> Vec<UserAction> {
+        let edit = self.choose(&[
+            (FileEdit::Restriction, 1),
+            (
+                FileEdit::Passwords,
+                2 * self.count(ProjectFeature::LocalPasswords),
+            ),
+        ]);
+        let mut actions = vec![UserAction::Edit(edit)];
+
+        if self.dice.one_in(2) {
+            actions.extend(self.release());
+        } else {
+            actions.push(self.deploy());
+        }
+        if self.dice.one_in(2) {
+            actions.extend(self.go_back());
+        }
+        actions
     }
 
     fn operate(&self) -> Vec<UserAction> {

@@ -65,6 +65,8 @@ pub(crate) enum ProjectFeature {
     ExternalVolume,
     /// Two replicas of `worker` write to the database's volume.
     SharedVolume,
+    /// The servers get one password from `.env`, and one from a file of the project.
+    LocalPasswords,
 }
 
 impl ProjectFeature {
@@ -93,8 +95,15 @@ impl ProjectFeature {
             Self::Previews => !has_path && !has(Self::HostFile) && !has(Self::Build),
             Self::ExternalVolume => has(Self::HostPath),
             Self::SharedVolume => {
-                has(Self::Database) && has(Self::Worker) && !has_path && !has(Self::Previews)
+                // Without a backup, an image that writes to the data is not updated unattended.
+                let may_update = has(Self::Backup) && !has(Self::NoStore);
+                has(Self::Database)
+                    && has(Self::Worker)
+                    && !has_path
+                    && !has(Self::Previews)
+                    && (may_update || !has(Self::AutoUpdate))
             }
+            Self::LocalPasswords => !has(Self::Source) && !has(Self::Previews),
             _ => true,
         }
     }

@@ -116,10 +116,13 @@ impl UserSession<'_> {
             text: compose,
         };
 
-        let mut folder = AppFolder(inputs);
+        let mut folder = AppFolder {
+            inputs,
+            rotations: self.files.checkout.rotations,
+        };
         let required = required_inputs(&jaco, &folder).map_err(Error::from)?;
         if let Some(owner) = required.variables_of {
-            folder.0.cluster = Some(self.variables(owner.into()).await?);
+            folder.inputs.cluster = Some(self.variables(owner.into()).await?);
         }
 
         let request = ResolveRequest {

@@ -10,13 +10,14 @@ use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::sources::{GitSource, SourceAction};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::variables::VariableChange;
-use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
+use jaco_core::cluster::way_back::RollbackScope;
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackTarget};
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::id::ServiceName;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::status::overview::status;
-use jaco_core::use_cases::releases::{self, RollbackOrder};
 use jaco_core::use_cases::{SameThread, UseCases, sources, variables};
+use jaco_core::use_cases::{releases, way_back};
 use jaco_core::volumes::transfers;
 
 use super::session::{StepResult, UserSession, shop, token_hash};
@@ -75,7 +76,8 @@ impl UserSession<'_> {
 
             SetStore => self.set_store().await,
             SnapshotVolume => self.snapshot().await,
-            RestoreVolume => self.restore().await,
+            RestoreVolume => self.restore(self.data()).await,
+            RestoreDeployment => self.restore_deployment().await,
             MoveVolume => self.transfer(transfers::plan_move).await,
             PromoteVolume => self.transfer(transfers::plan_promotion).await,
             CancelTransfer => self.commit_copy_step(transfers::plan_cancel).await,
@@ -133,7 +135,7 @@ impl UserSession<'_> {
     async fn rollback(&self) -> StepResult<AppliedRevision> {
         self.call(|api, caller| async move {
             let order = RollbackOrder::new(shop(), RollbackScope::Release, None);
-            releases::roll_back(&*api, &caller, &order).await
+            way_back::roll_back(&*api, &caller, &order).await
         })
         .await
     }
@@ -177,8 +179,11 @@ impl UserSession<'_> {
     }
 
     async fn undelete(&self) -> StepResult<AppliedRevision> {
-        self.call(|api, caller| async move { releases::undelete(&*api, &caller, &shop()).await })
-            .await
+        self.call(|api, caller| async move {
+            let order = RollbackOrder::of(shop(), RollbackTarget::Deleted);
+            way_back::roll_back(&*api, &caller, &order).await
+        })
+        .await
     }
 
     async fn set_secret(&mut self, secret: StorySecret) -> StepResult {

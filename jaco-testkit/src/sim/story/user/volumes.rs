@@ -3,11 +3,12 @@
 use jaco_core::access::Role;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::volume_copies::CopyStep;
+use jaco_core::cluster::way_back::RollbackOrder;
+use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::deployments::rollouts::report as rollout;
-use jaco_core::deployments::rollouts::rollback_plan::RollbackScope;
 use jaco_core::error::Error;
-use jaco_core::use_cases::releases::{self, RollbackOrder};
+use jaco_core::use_cases::way_back;
 use jaco_core::volumes::restores::RestoreRequest;
 use jaco_core::volumes::snapshots::SnapshotChoice;
 use jaco_core::volumes::store::StoreRequest;
@@ -58,8 +59,18 @@ impl UserSession<'_> {
         self.await_transfer().await
     }
 
-    pub(super) async fn restore(&mut self) -> StepResult {
-        let data = self.data();
+    pub(super) async fn restore_deployment(&mut self) -> StepResult {
+        let all = Wanted {
+            key: String::new(),
+            ..self.data()
+        };
+        self.restore(all).await?;
+
+        let revision = self.read().await?.deployment(&shop())?.current;
+        self.follow(&shop(), revision).await
+    }
+
+    pub(super) async fn restore(&mut self, data: Wanted) -> StepResult {
         self.call(|api, caller| async move {
             caller.require(&*api.state(false).await?, Role::Deploy, Some(&shop()))?;
             let request = RestoreRequest::new(data, SnapshotChoice::Latest);
@@ -86,7 +97,7 @@ impl UserSession<'_> {
 
         let applied = self
             .call(move |api, caller| async move {
-                releases::roll_back(
+                way_back::roll_back(
                     &*api,
                     &caller,
                     &RollbackOrder::new(shop(), RollbackScope::Data, to),
@@ -118,7 +129,7 @@ impl UserSession<'_> {
         Ok(())
     }
 
-    fn data(&self) -> Wanted {
+    pub(super) fn data(&self) -> Wanted {
         let files = AppFiles {
             features: self.files.features,
             checkout: Checkout::NEW,

@@ -1,23 +1,24 @@
 //! Returns a deployment to its last healthy release after a rollout has failed or was aborted.
 //!
-//! Only the release goes back. Scales, stops and secrets stay as they are, and so does the image of
-//! a database that has run on it.
+//! Only the release goes back. Scales, stops and all protection stay as they are, and so does the
+//! image of a database that has run on it.
 
 use std::sync::Arc;
 
-use super::lifecycle as rollouts;
+use super::forward::RestoredFiles;
 use crate::access::entry::EntryCaller;
 use crate::cluster::deployment::{Cause, Deployment, Revision, RevisionCause};
 use crate::cluster::files::bind_secrets;
-use crate::cluster::queries::project_secrets::keep_secrets;
 use crate::cluster::resizing::ResizedSpec;
 use crate::cluster::rights::Rights;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::deployments::decide::commit_log;
 use crate::deployments::decide::deploy::{check_conflicts, create_revision};
+use crate::deployments::rollouts::lifecycle as rollouts;
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::Bundle;
+use crate::manifest::kept::KeptValue;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
 use crate::volumes::decide::hooks;
@@ -110,7 +111,6 @@ fn target(
     healthy: &Revision,
     cause: &mut Cause,
 ) -> Option<RevertTarget> {
-    let mut bundle = Arc::clone(&healthy.bundle);
     let mut resized = ResizedSpec::of(deployment, healthy);
 
     // A start may have followed the healthy revision without ever becoming healthy itself.
@@ -129,19 +129,22 @@ fn target(
     resized = resized
         .reset(|_| is_operation)
         .with_sizes_of(deployment, |_, _| true);
-    let has_new_secret = keep_secrets(
-        deployment.revision(),
-        Arc::make_mut(&mut bundle),
-        Arc::make_mut(&mut resized.spec),
-    );
-    let bound = bind_secrets(&state.files, &resized.spec);
-    let has_rotated_secret = bound != resized.spec;
-    resized.spec = bound;
+    let mut files = RestoredFiles::new(&healthy.bundle, &resized.spec);
+    if let Err(refusal) = files.protect(deployment, healthy.at) {
+        cause.message += &format!("; {}", refusal.message);
+        return None;
+    }
+
+    let has_new_value = !files.kept.is_empty();
+    files.take_bound(bind_secrets(&state.files, &files.spec));
 
     let has_data_stage = deployment.update().open_data_stage().is_some();
-    if (is_operation || has_new_secret) && resized.spec == *deployment.spec() && !has_data_stage {
-        if has_new_secret || has_rotated_secret {
-            cause.message += "; secrets are never rolled back, so set a value that works";
+    if (is_operation || has_new_value) && files.spec == *deployment.spec() && !has_data_stage {
+        let is_value =
+            |kept: &KeptValue| matches!(kept, KeptValue::Secret(_) | KeptValue::Variable(_));
+        if files.kept.iter().any(is_value) {
+            cause.message +=
+                "; secrets and variables are never rolled back, so set a value that works";
             if !hooks::awaiting_retry(deployment).is_empty() {
                 cause.message += ", or the same one to retry";
             }
@@ -149,8 +152,12 @@ fn target(
         return None;
     }
 
-    let kept = keep_databases(deployment, &mut bundle, &mut resized.spec);
-    if let Ok(Some(database)) | Err(database) = &kept {
+    let databases = upgraded_databases(deployment, &files.spec);
+    let database = match &databases {
+        Ok(databases) => databases.last(),
+        Err(database) => Some(database),
+    };
+    if let Some(database) = database {
         cause.message += &format!(
             "; {database} keeps its new image, which may have converted its data: see `jaco \
              rollback {} --to {} --dry-run`",
@@ -158,44 +165,48 @@ fn target(
         );
     }
 
-    if kept.ok()?.is_some() && resized.spec == *deployment.spec() {
+    let keeps_image = database.is_some();
+    files.keep_images(deployment.spec(), databases.ok()?).ok()?;
+    if keeps_image && files.spec == *deployment.spec() {
         return None;
     }
 
-    Some(RevertTarget { bundle, resized })
+    resized.spec = files.spec;
+    Some(RevertTarget {
+        bundle: files.bundle,
+        resized,
+    })
 }
 
-/// Puts the images that databases have run on into an older release, and returns one of them.
+/// Returns the databases that have run on another image than that of `healthy` since then.
 ///
 /// # Errors
 ///
-/// A database of which more than the image has changed.
-pub(super) fn keep_databases(
+/// A database whose image has changed again.
+pub(super) fn upgraded_databases(
     deployment: &Deployment,
-    bundle: &mut Arc<Bundle>,
-    spec: &mut Arc<DeploymentSpec>,
-) -> Result<Option<ServiceName>, ServiceName> {
-    let mut kept = None;
+    healthy: &DeploymentSpec,
+) -> Result<Vec<ServiceName>, ServiceName> {
+    let mut databases = Vec::new();
 
     for (name, image) in deployment.release().upgraded.clone() {
-        let services = &mut Arc::make_mut(spec).services;
-        let (Some(old), Some(new)) = (
-            services.get_mut(&name),
-            deployment.spec().services.get(&name),
-        ) else {
+        let versions = healthy
+            .services
+            .get(&name)
+            .zip(deployment.spec().services.get(&name));
+        let Some((old, new)) = versions else {
             continue;
         };
+
         if old.container.reference() == image || !is_database(deployment, &name, new) {
             continue;
         }
-
-        if new.container.reference() != image || !take_image(old, new) {
+        if new.container.reference() != image {
             return Err(name);
         }
-        Arc::make_mut(bundle).set_image(&name, &new.container.image);
-        kept = Some(name);
+        databases.push(name);
     }
-    Ok(kept)
+    Ok(databases)
 }
 
 /// Returns true for a service whose data has a format of its own, unlike a folder of uploads.
@@ -212,14 +223,4 @@ fn is_database(deployment: &Deployment, name: &ServiceName, service: &ServiceSpe
     service.container.is_database()
         || service.depends_on.is_empty()
             && (is_separate || is_backend && service.pre_start.is_empty())
-}
-
-/// Gives `old` the image of `new`. Returns false if their containers still differ.
-fn take_image(old: &mut ServiceSpec, new: &ServiceSpec) -> bool {
-    old.container.image.clone_from(&new.container.image);
-    old.container.digest.clone_from(&new.container.digest);
-    old.spec_hash.clone_from(&new.spec_hash);
-    old.manifest_hash.clone_from(&new.manifest_hash);
-
-    old.container == new.container && old.pre_start == new.pre_start && old.networks == new.networks
 }

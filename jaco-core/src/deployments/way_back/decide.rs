@@ -1,0 +1,193 @@
+//! Checks an order to go back, and commits its release and its transfers in one entry.
+
+use std::sync::Arc;
+
+use super::plan;
+use super::target::{ResolvedRollback, RestoredRelease, resolve};
+use crate::access::Role;
+use crate::access::entry::EntryCaller;
+use crate::cluster::ClusterState;
+use crate::cluster::command::{Applied, Outcome};
+use crate::cluster::deployment::{Deployment, RevisionCause};
+use crate::cluster::queries::expected_revision;
+use crate::cluster::update::DataStage;
+use crate::cluster::volume_copies::Transfer;
+use crate::cluster::way_back::RollbackOrder;
+use crate::deployments::decide::deploy::{self, audit_privileged, create_revision, live};
+use crate::deployments::decide::{deleted, files, releases, source_drift, variables};
+use crate::deployments::losses::{check_accepted, of_rollback};
+use crate::deployments::rules;
+use crate::error::{Error, ErrorCode, ErrorKind};
+use crate::manifest::bundle::AcceptedLosses;
+use crate::volumes::decide::{compose_origin, hooks, transfers, update_data};
+
+pub(crate) fn run(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    order: &RollbackOrder,
+) -> Applied {
+    let name = &order.deployment;
+    if let Some(expected) = order.terms.if_revision {
+        expected_revision::compare(name, expected_revision::current(state, name), expected)?;
+    }
+
+    let resolved = resolve(state, order)?;
+    check(state, caller, order, &resolved)?;
+
+    // The transfers come first, so that no container starts before its data is there.
+    for transfer in &resolved.transfers {
+        transfers::begin(state, &caller.identity, transfer)?;
+    }
+
+    let Some(release) = resolved.release else {
+        return Ok(Outcome::Done);
+    };
+    restore_release(state, caller, order, release, &resolved.transfers)
+}
+
+fn check(
+    state: &ClusterState,
+    caller: &EntryCaller,
+    order: &RollbackOrder,
+    resolved: &ResolvedRollback,
+) -> Result<(), Error> {
+    let name = &order.deployment;
+
+    if let Some(shown) = &order.terms.if_plan
+        && *shown != plan::id(state, name, resolved)
+    {
+        let message =
+            format!("{name} or its backups have changed since the plan; look at it again");
+        return Err(Error::invalid("if_plan", message).of_kind(ErrorKind::RevisionChanged));
+    }
+
+    let mut origins = resolved
+        .transfers
+        .iter()
+        .flat_map(|transfer| &transfer.origin);
+    if let Some(origin) = origins.find(|origin| !caller.rights.has(Role::Deploy, Some(origin))) {
+        let message = format!("the backups of {origin} need a token that may deploy it");
+        return Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy"));
+    }
+
+    let Some(RestoredRelease { files, .. }) = &resolved.release else {
+        return Ok(());
+    };
+
+    // The cluster may have changed since that release: hosts removed, ports and domains taken.
+    rules::check_revision(state, &files.spec, &caller.rights)?;
+    deploy::check(state, &files.spec, caller)?;
+    deploy::may_use_files(state, caller, &files.spec)?;
+
+    match live(state, name) {
+        Ok(running) if name.is_ordinary() && resolved.transfers.is_empty() => {
+            let accepted = AcceptedLosses {
+                subjects: order.terms.accepted.clone(),
+                data: false,
+            };
+            let losses = of_rollback(state, running, &files.bundle, &files.spec);
+            check_accepted(&accepted, &losses)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn restore_release(
+    state: &mut ClusterState,
+    caller: &EntryCaller,
+    order: &RollbackOrder,
+    release: RestoredRelease,
+    transfers: &[Transfer],
+) -> Applied {
+    let name = &order.deployment;
+    let bundle = &release.files.bundle;
+    let spec = &release.files.spec;
+
+    for file in &release.new_files {
+        files::store(
+            state,
+            caller,
+            (file.kind, &file.name),
+            &file.hash,
+            file.size,
+        )?;
+    }
+    if let Some(saved) = order
+        .saved_release()
+        .and_then(|saved| saved.variables.as_ref())
+    {
+        variables::replace(state, caller, &saved.basis, &saved.hash, saved.size)?;
+    }
+
+    let previous = live(state, name).ok().cloned();
+    let mut unfinished = DataStage::default();
+    if previous.is_some() && !transfers.is_empty() {
+        let deployment = Arc::make_mut(&mut state.deployments[name]);
+        unfinished = deployment.take_partial_restore().unwrap_or_default();
+    }
+
+    audit_privileged(state, &caller.identity, spec);
+    deleted::revive(state, name);
+    let is_new = !state.deployments.contains_key(name);
+
+    // The caller has not written the manifests, so they must not gain its rights.
+    let granted = caller.granted();
+    let granted = release.granted.map_or(granted, |own| granted.and(own));
+    let cause = release.cause.clone();
+    let outcome = create_revision(
+        state,
+        caller,
+        cause,
+        bundle,
+        spec,
+        granted,
+        Some(release.sizes),
+    )?;
+
+    if is_new {
+        compose_origin::record(state, bundle, spec, None);
+    }
+    if let Some(previous) = previous.filter(|_| !transfers.is_empty()) {
+        await_data(state, &previous, transfers, unfinished);
+    }
+    Ok(outcome)
+}
+
+/// Holds the services of the new revision back until the transfers have ended.
+fn await_data(
+    state: &mut ClusterState,
+    previous: &Deployment,
+    transfers: &[Transfer],
+    unfinished: DataStage,
+) {
+    let name = &previous.name;
+    source_drift::after_data_rollback(state, name);
+    if state.deployments[name].revision().cause == RevisionCause::Restore {
+        releases::hold_updates(state, name, true);
+    }
+
+    let deployment = Arc::make_mut(&mut state.deployments[name]);
+    let base = match deployment.revision().cause {
+        RevisionCause::Rollback(to) => to,
+        _ => deployment.current,
+    };
+
+    let mut held = update_data::changed_services(deployment.spec(), previous.spec());
+    held.extend(deployment.rollouts.keys().cloned());
+    held.extend(unfinished.held);
+
+    let volumes = transfers.iter().flat_map(Transfer::names);
+    let stage = DataStage {
+        is_restore: true,
+        base,
+        revision: deployment.current,
+        index: state.index,
+        pending: volumes.map(str::to_owned).collect(),
+        held,
+        overwritten: unfinished.overwritten,
+        ..DataStage::default()
+    };
+
+    deployment.change_update(deployment.current, |record| record.data = Some(stage));
+    hooks::verify_restored_data(deployment, base);
+}

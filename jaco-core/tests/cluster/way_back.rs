@@ -1,0 +1,226 @@
+//! Every way back is one entry, and keeps the current protection.
+
+use std::sync::Arc;
+
+use jaco_core::cluster::Command;
+use jaco_core::cluster::command::ApplyOrigin;
+use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope, RollbackTarget, SavedRelease};
+use jaco_core::deployments::way_back::plan::describe;
+use jaco_core::hash::sha256_hex;
+use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_testkit::builders::Cluster;
+
+use crate::support::updates::{act, run, serving};
+use crate::support::{JACO, Project, lines, shop};
+
+const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80}]";
+const RESTRICTED: &str = "
+routes:
+  - {domain: shop.test, service: web, port: 80, deny: [192.0.2.9]}
+  - {domain: shop.test, path: /admin, service: web, port: 80, allow: [192.0.2.1]}
+";
+const COMPOSE: &str = "
+services:
+  web:
+    image: 'app:TAG'
+    environment: {URL: 'vTAG://${KEY}'}
+    env_file: web.env
+    secrets: [token]
+    ports: PORTS
+secrets: {token: {file: token}}
+";
+
+fn apply(cluster: &mut Cluster, tag: &str, settings: &str, value: &str, ports: &str) {
+    let project = Project::default()
+        .file(".env", &format!("KEY={value}"))
+        .file("web.env", &format!("MAIL_KEY={value}"))
+        .file("token", value);
+    let compose = COMPOSE.replace("TAG", tag).replace("PORTS", ports);
+    let resolved = project.resolve(&format!("{JACO}{settings}"), &compose);
+    assert_eq!(lines(&resolved.report), "");
+
+    cluster.must(Command::Apply {
+        bundle: Arc::new(resolved.bundle.unwrap()),
+        spec: Arc::new(resolved.spec.unwrap()),
+        origin: ApplyOrigin::Files,
+    });
+}
+
+/// Returns a cluster that has begun an update to other code, new passwords and less access.
+fn updating() -> Cluster {
+    let mut cluster = Cluster::of(3);
+    apply(&mut cluster, "1", ROUTE, "leaked", "['9000:9000']");
+    run(&mut cluster);
+
+    apply(&mut cluster, "2", RESTRICTED, "rotated", "[]");
+    cluster.schedule();
+    cluster
+}
+
+fn updated() -> Cluster {
+    let mut cluster = updating();
+    run(&mut cluster);
+    cluster
+}
+
+fn spec(cluster: &Cluster) -> &DeploymentSpec {
+    cluster.state.deployments["shop"].spec()
+}
+
+fn rollback() -> RollbackOrder {
+    RollbackOrder::new("shop".into(), RollbackScope::Release, None)
+}
+
+fn restore(cluster: &Cluster) -> RollbackOrder {
+    let first = &cluster.state.deployments["shop"].revisions[&1];
+    let release = SavedRelease {
+        bundle: Arc::clone(&first.bundle),
+        spec: Arc::clone(&first.spec),
+        at: first.at,
+        files: Vec::new(),
+        variables: None,
+    };
+
+    let target = RollbackTarget::Backup {
+        transfers: Vec::new(),
+        release: Some(release),
+    };
+    RollbackOrder::of("shop".into(), target)
+}
+
+#[track_caller]
+fn assert_old_code_is_protected(cluster: &mut Cluster) {
+    run(cluster);
+    assert_eq!(serving(cluster, "web"), ["app:1"]);
+
+    let spec = spec(cluster);
+    let web = &spec.services["web"];
+    assert_eq!(web.container.environment["URL"], "v1://rotated");
+    assert_eq!(web.container.environment["MAIL_KEY"], "rotated");
+    assert!(format!("{web:?}").contains(&sha256_hex(b"rotated")));
+    assert!(!format!("{web:?}").contains(&sha256_hex(b"leaked")));
+
+    assert!(web.ports.is_empty());
+    let rules = |path| &spec.route_for("shop.test", path).unwrap().rules;
+    assert_eq!(rules("/").deny.len(), 1);
+    assert_eq!(rules("/admin").allow.len(), 1);
+}
+
+#[test]
+fn every_order_keeps_the_protection() {
+    let to_revision = RollbackOrder::new("shop".into(), RollbackScope::Revision, Some(1));
+
+    for order in [rollback(), to_revision, restore(&updated())] {
+        let mut cluster = updated();
+        let plan = describe(&cluster.state, &order).unwrap();
+        let kept = Vec::from_iter(plan.kept.iter().map(ToString::to_string)).join(", ");
+        for value in [
+            "secret token",
+            "variable KEY",
+            "variable MAIL_KEY",
+            "/admin",
+            "9000",
+        ] {
+            assert!(kept.contains(value), "{kept}");
+        }
+
+        cluster.must(Command::go_back(order));
+        assert_old_code_is_protected(&mut cluster);
+    }
+}
+
+#[test]
+fn abort_keeps_the_protection() {
+    let mut cluster = updating();
+
+    act(&mut cluster, UpdateAction::Abort).unwrap();
+    assert_old_code_is_protected(&mut cluster);
+}
+
+#[test]
+fn automatic_rollback_keeps_the_protection() {
+    let mut cluster = updating();
+    let replicas = shop::replicas(&cluster, "web");
+    let newest = replicas.iter().max_by_key(|replica| replica.number);
+
+    shop::observe(&mut cluster, newest.unwrap(), ReplicaState::Failed);
+    assert_old_code_is_protected(&mut cluster);
+}
+
+#[test]
+fn undelete_during_an_update_keeps_its_protection() {
+    let mut cluster = updating();
+    cluster.must(Command::Delete {
+        deployment: "shop".into(),
+    });
+    cluster.settle();
+
+    cluster.must(Command::go_back(RollbackOrder::of(
+        "shop".into(),
+        RollbackTarget::Deleted,
+    )));
+    assert_old_code_is_protected(&mut cluster);
+}
+
+#[test]
+fn old_values_come_back_on_request() {
+    let mut cluster = updated();
+    let mut order = rollback();
+    order.terms.takes_old_values = true;
+
+    let plan = describe(&cluster.state, &order).unwrap();
+    assert!(plan.kept.is_empty() && !plan.reverted.is_empty());
+    assert_eq!(plan.weakened_route.as_deref(), Some("shop.test"));
+
+    cluster.must(Command::go_back(order));
+    assert_eq!(
+        *spec(&cluster),
+        *cluster.state.deployments["shop"].revisions[&1].spec
+    );
+}
+
+#[test]
+fn order_is_refused_once_its_plan_is_outdated() {
+    let mut cluster = updated();
+    let mut order = rollback();
+    order.terms.if_plan = Some(describe(&cluster.state, &order).unwrap().id);
+    cluster.must(shop::scale("web", 2));
+
+    let refused = cluster.apply(Command::go_back(order.clone())).unwrap_err();
+    assert_eq!(refused.details["field"], "if_plan");
+
+    order.terms.if_plan = Some(describe(&cluster.state, &order).unwrap().id);
+    cluster.must(Command::go_back(order));
+}
+
+#[test]
+fn release_without_the_login_server_is_refused() {
+    let login = ROUTE.replace("80}", "80, forward_auth: 'http://login:9091/check'}");
+    let mut cluster = shop::running(ROUTE, "services: {web: {image: a}}");
+    shop::apply(
+        &mut cluster,
+        &login,
+        "services: {web: {image: b}, login: {image: l}}",
+    )
+    .unwrap();
+    run(&mut cluster);
+
+    let refused = cluster.apply(Command::go_back(rollback())).unwrap_err();
+    assert!(
+        refused.message.contains("lacks the login server"),
+        "{refused}"
+    );
+    assert_eq!(cluster.state.deployments["shop"].current, 2);
+}
+
+#[test]
+fn stop_outlasts_a_rollback_to_a_revision() {
+    let mut cluster = updated();
+    cluster.must(shop::scale("web", 0));
+
+    cluster.must(shop::rollback(RollbackScope::Revision, Some(1)));
+    run(&mut cluster);
+    assert!(serving(&cluster, "web").is_empty());
+}
