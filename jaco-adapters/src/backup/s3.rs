@@ -16,7 +16,6 @@ use jaco_core::ports::volume_copies::{FileCall, FileListing, MAX_FILE_BYTES, Rep
 use md5::{Digest, Md5};
 use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
-use tokio::io::AsyncReadExt;
 
 use crate::transport::web;
 use crate::transport::xml::XmlElement;

@@ -17,7 +17,7 @@ use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::{Bundle, parse};
 use crate::notice::Notice;
 use crate::ports::ControlPlane;
-use crate::ports::control_plane::{DeployOptions, DeploymentCalls, StateCalls};
+use crate::ports::control_plane::DeployOptions;
 
 /// Stores a change of variables, which may be empty, and applies all of them to the current
 /// release. If they cannot be applied, the change is not stored.

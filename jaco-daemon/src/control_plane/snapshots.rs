@@ -11,7 +11,7 @@ use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::hex;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::notice::Notice;
-use jaco_core::ports::control_plane::{DeploymentCalls, StateCalls};
+use jaco_core::ports::control_plane::StateCalls;
 use jaco_core::secret::Secret;
 use jaco_core::use_cases::recovery;
 use jaco_core::volumes::backups;
