@@ -232,7 +232,7 @@ async fn new_variables_do_not_displace_the_previous_code() {
     let state = incident.shop.machine.state();
     let order = RollbackOrder::new(incident.name.clone(), RollbackScope::Release, None);
     let plan = way_back::plan(&state, &order).unwrap();
-    assert_eq!(plan.to, 2);
+    assert_eq!(plan.to, 1);
     assert_eq!(plan.kept, [KeptValue::Variable("KEY".to_owned())]);
 }
 
@@ -360,7 +360,7 @@ async fn env_file_does_not_contradict_a_stored_variable() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn variables_that_went_back_are_reported() {
+async fn aborted_variable_stays_until_it_is_corrected() {
     let incident = Incident::after_update("", WEB).await;
     let monitored = "
 services:
@@ -377,10 +377,11 @@ services:
 
     let state = incident.shop.machine.state();
     let status = format!("{:?}", verdict(&state, &state.deployments["shop"]));
-    assert!(status.contains("values were rolled back"), "{status}");
+    assert!(status.contains("set a value that works"), "{status}");
+    assert_eq!(incident.variable("KEY"), "1");
 
-    let notices = incident.delete_and_undelete().await.concat();
-    assert!(notices.contains("older variables"), "{notices}");
+    incident.set_key(2).await.unwrap();
+    assert_eq!(incident.variable("KEY"), "2");
 }
 
 #[tokio::test(start_paused = true)]
@@ -411,7 +412,7 @@ async fn variable_goes_back_only_with_the_old_values() {
     incident.set_key(8).await.unwrap();
 
     let api = incident.daemon.control_plane();
-    let mut order = RollbackOrder::new(incident.name.clone(), RollbackScope::Revision, Some(4));
+    let mut order = RollbackOrder::new(incident.name.clone(), RollbackScope::Revision, Some(3));
     let refused = way_back::roll_back(&*api, &incident.root, &order).await;
     assert!(refused.unwrap_err().message.contains("--old-values"));
     assert_eq!(incident.variable("KEY"), "8");
@@ -437,7 +438,7 @@ async fn rollback_that_cannot_keep_a_variable_is_refused() {
         refused
             .unwrap_err()
             .message
-            .contains("current value of KEY")
+            .contains("cannot keep the variable KEY")
     );
 }
 
@@ -445,7 +446,7 @@ async fn rollback_that_cannot_keep_a_variable_is_refused() {
 async fn rollback_opens_a_route_only_with_the_old_values() {
     let incident = Incident::after_update("", WEB).await;
     let jaco = JACO.replace("tls: off", "tls: off, allow: [192.0.2.1]");
-    incident.apply_files(&jaco, &WEB.replace("TAG", "2")).await;
+    incident.apply_files(&jaco, &WEB.replace("TAG", "1")).await;
 
     let api = incident.daemon.control_plane();
     let allowed = || {
@@ -454,7 +455,7 @@ async fn rollback_opens_a_route_only_with_the_old_values() {
     };
     for (scope, to) in [
         (RollbackScope::Release, None),
-        (RollbackScope::Revision, Some(2)),
+        (RollbackScope::Revision, Some(1)),
     ] {
         let order = RollbackOrder::new(incident.name.clone(), scope, to);
         way_back::roll_back(&*api, &incident.root, &order)

@@ -14,7 +14,7 @@ use super::variable_uses::{
 };
 use super::yaml::scalar::parse_bool;
 use super::yaml::{self, Value, YamlNode};
-use crate::kept::KeptValue;
+use crate::kept::value::KeptValue;
 use crate::values::error::Error;
 use crate::values::hash::sha256_hex;
 use crate::values::id::ServiceName;

@@ -55,7 +55,7 @@ total_loss() {
     jaco backup create shop
 
     jaco env remove shop WORD
-    jaco backup restore shop
+    jaco backup restore shop --old-values
     prints kept jaco env list shop --show-secrets
 
     daemon start 1

@@ -45,7 +45,7 @@ main() {
     (cd / && prints '"converged": true' jaco env set shop LEVEL=debug --apply -o json)
     prints 'db://a .b "c"@db/.x debug set.second' \
         inside 'echo $URL $LEVEL $LATER; cat /run/secrets/token'
-    fails 'no kept release' jaco rollback --dry-run
+    fails 'differs only in what a rollback keeps' jaco rollback --dry-run
     fails --old-values jaco rollback --to 1 --dry-run
     prints 'takes back.*KEY' jaco rollback --to 1 --old-values --dry-run
     omits variables jaco status shop
@@ -107,12 +107,13 @@ END
         # shellcheck disable=SC2086 # The words of a command.
         prints 'keeps .*the secret token, the variable PASSWORD, the access rules' jaco $way
         prints '^new new new' inside "$values"
-        prints 192.0.2.1 jaco get deployment shop
+        prints 'kept the access rules' jaco get deployment shop
     done
 
+    prints 'variables of web have changed' jaco backup restore shop/data --dry-run
     prints 'takes back' jaco backup restore shop --old-values
     prints '^old old old' inside "$values"
-    omits 192.0.2.1 jaco get deployment shop
+    omits 'kept the' jaco get deployment shop
 }
 
 # A backup is read next to production, and refreshes another deployment.
@@ -148,4 +149,18 @@ open_backup() {
     jaco backup restore shop --into staging --at "$saved"
     prints '^orders of someone$' jaco exec staging/web -- cat /data/index.html
     prints '^later$' inside 'cat /data/index.html'
+}
+
+# The release of a backup is older than the one that it replaces, also for its migrations.
+migration_after_a_restore() {
+    write_shop
+    echo "    pre_start: [{command: [sh, -c, 'echo one >>/data/schema']}]" >>compose.yaml
+    deploy_with_backup
+    sed -i 's/echo one/echo two/' compose.yaml
+    jaco apply jaco.yaml
+
+    jaco backup restore shop
+    prints '^one$' inside 'cat /data/schema'
+    jaco rollback
+    prints '^one.two$' inside 'cat /data/schema'
 }

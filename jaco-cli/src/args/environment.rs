@@ -37,10 +37,7 @@ const WITH_FLAG: [&str; 23] = [
 
 /// The commands of which only some subcommands do so.
 const PARTLY_WITH_FLAG: [(&str, &[&str]); 5] = [
-    (
-        "backup",
-        &["create", "export", "import", "list", "restore", "status"],
-    ),
+    ("backup", &["create", "export", "list", "restore", "status"]),
     ("get", &["deployment"]),
     ("image", &["update"]),
     (
@@ -52,7 +49,7 @@ const PARTLY_WITH_FLAG: [(&str, &[&str]); 5] = [
     (
         "volume",
         &[
-            "adopt", "cancel", "forget", "list", "move", "promote", "remove", "status",
+            "adopt", "cancel", "forget", "import", "list", "move", "promote", "remove", "status",
         ],
     ),
 ];

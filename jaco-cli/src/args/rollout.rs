@@ -17,8 +17,8 @@ pub(crate) struct RollbackArgs {
     /// Show the plan, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Revision to restore with its numbers of replicas (default with --data: the latest whose
-    /// data was saved)
+    /// Revision to restore with its numbers of replicas; with --data, the current numbers stay, and
+    /// the default is the latest whose data was saved
     #[arg(long)]
     pub(crate) to: Option<u64>,
     /// Also restore the volumes as they were when that revision was replaced

@@ -88,8 +88,15 @@ fn deployment(detail: &DeploymentDetail, report: &StatusReport) -> String {
     });
 
     let compose = serde_saphyr::to_string(&detail.compose).unwrap_or_default();
+    let kept = Vec::from_iter(
+        detail
+            .kept
+            .iter()
+            .map(|value| format!("# Going back has kept {value}, unlike this file.\n")),
+    )
+    .concat();
     format!(
-        "{}\n{}\n# jaco.yaml\n{}\n# compose, resolved\n{compose}",
+        "{}\n{}\n# jaco.yaml\n{kept}{}\n# compose, resolved\n{compose}",
         status::deployments(report, std::slice::from_ref(&detail.row)),
         table(&["SERVICE", "READY", "LEAVING", "FAILED"], rows),
         detail.jaco

@@ -19,6 +19,9 @@ use crate::time::Timestamp;
 /// The marks of some data, by the service that has the steps or is the job.
 pub type MigrationMarks = BTreeMap<ServiceName, MigrationMark>;
 
+/// The versions of a release's migrations, by the service that has the steps or is the job.
+pub type MigrationVersions = BTreeMap<ServiceName, MigrationVersion>;
+
 /// The revision that last changed a migration. A later version includes the work of earlier ones.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::migrations::MigrationVersion;
+use super::migrations::MigrationVersions;
 use crate::id::{Identity, ServiceName, SpecHash};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
@@ -43,7 +43,7 @@ pub(crate) struct ReleaseRecord {
     pub(crate) outcome: ReleaseOutcome,
     pub(crate) sizes: ServiceSizes,
     /// The version of each job, and of each service with `pre_start`.
-    pub(crate) migrations: BTreeMap<ServiceName, MigrationVersion>,
+    pub(crate) migrations: MigrationVersions,
     /// The image that each service with data has run on since the last healthy revision.
     pub(crate) upgraded: BTreeMap<ServiceName, String>,
     /// True from an operator's return to other files until the next apply.
@@ -51,6 +51,23 @@ pub(crate) struct ReleaseRecord {
     /// The name and the time of issue of the token that applied files with watched tags.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) applied_with: Option<(Identity, Timestamp)>,
+}
+
+/// The parts of a new revision's record that do not follow from its cause.
+#[derive(Default)]
+pub(crate) struct ReleaseOverrides {
+    pub(crate) sizes: Option<ServiceSizes>,
+    /// The versions of a release from a backup. New ones would count as later than all others.
+    pub(crate) migrations: MigrationVersions,
+}
+
+impl From<Option<ServiceSizes>> for ReleaseOverrides {
+    fn from(sizes: Option<ServiceSizes>) -> Self {
+        Self {
+            sizes,
+            ..Self::default()
+        }
+    }
 }
 
 /// The way in which a release became the current one.

@@ -30,12 +30,17 @@ impl RollbackScope {
     pub(crate) fn resize(self, deployment: &Deployment, target: &Revision) -> ResizedSpec {
         let as_it_ran = ResizedSpec::of(deployment, target);
 
+        // No deploy has ended the stop of a service that was removed.
+        let is_started = |name: &ServiceName, service: &ServiceSpec| {
+            service.size() > 0 || !deployment.spec().heirs_of(&target.spec, name).is_empty()
+        };
+
         match self {
             Self::Release => as_it_ran
-                .reset(|_| true)
+                .reset(is_started)
                 .with_sizes_of(deployment, |_, _| true),
             Self::Data => as_it_ran
-                .reset(|service| service.replicas == 0)
+                .reset(|name, service| service.replicas == 0 && is_started(name, service))
                 .with_sizes_of(deployment, |_, _| true),
             Self::Revision => as_it_ran,
         }
@@ -60,9 +65,9 @@ impl ResizedSpec {
     }
 
     /// Returns the services that `is_chosen` accepts to the sizes of their files.
-    pub(crate) fn reset(mut self, is_chosen: impl Fn(&ServiceSpec) -> bool) -> Self {
+    pub(crate) fn reset(mut self, is_chosen: impl Fn(&ServiceName, &ServiceSpec) -> bool) -> Self {
         for (name, service) in &mut Arc::make_mut(&mut self.spec).services {
-            if is_chosen(service)
+            if is_chosen(name, service)
                 && let Some(size) = self.sizes.remove(name)
             {
                 service.set_replicas(size.declared);

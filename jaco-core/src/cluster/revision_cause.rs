@@ -50,6 +50,10 @@ impl RevisionCause {
         }
     }
 
+    pub(crate) fn goes_back(&self) -> bool {
+        matches!(self, Self::Rollback(_) | Self::Undelete(_) | Self::Restore)
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let cause = match text.split_once(' ').unwrap_or((text, "")) {
             ("apply", "") => Self::Apply,

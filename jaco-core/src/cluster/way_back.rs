@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::migrations::MigrationVersions;
 pub use super::resizing::RollbackScope;
 use super::restore_options::RestoreOptions;
 use super::variables::VariablesBasis;
@@ -63,9 +64,10 @@ pub struct SavedRelease {
     pub spec: Arc<DeploymentSpec>,
     /// The time of the backup.
     pub at: Timestamp,
+    pub migrations: MigrationVersions,
     /// The secrets and configs of the cluster that it used.
     pub files: Vec<SavedFile>,
-    /// The stored variables, for a deployment that the cluster does not know.
+    /// The stored variables, for a deployment that the cluster does not know, or on request.
     pub variables: Option<SavedVariables>,
 }
 

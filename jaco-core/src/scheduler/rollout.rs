@@ -11,6 +11,7 @@ use crate::cluster::queries::holds::AutomaticChange;
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::update::OpenStage;
 use crate::id::ServiceName;
+use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::spec::{
     FailureAction, Healthcheck, NetworkMode, RestartCondition, ServiceKind, ServiceSpec,
     UpdateConfig,
@@ -487,10 +488,14 @@ impl<'a> Update<'a> {
             return self.set_status(deployment, RolloutStatus::Paused, Some(cause));
         }
         if goes_back && let Some(healthy) = deployment.revisions.get(&rollout.from) {
-            if let Some(closed) = deployment.spec().closed_since(&healthy.spec) {
+            // A removed service comes back with its routes and ports, which a person must decide.
+            let mut restored = DeploymentSpec::clone(&healthy.spec);
+            if restored.keep_settings_of(deployment.spec()).is_ok()
+                && let Some(closed) = deployment.spec().closed_since(&restored)
+            {
                 cause.message += &format!(
-                    "; there is no rollback, because it would open {closed} again: correct the \
-                     files or put the old version into them, and deploy"
+                    "; there is no rollback, because it would open {closed} again; `jaco \
+                     rollout abort` accepts that"
                 );
                 return self.set_status(deployment, RolloutStatus::Paused, Some(cause));
             }

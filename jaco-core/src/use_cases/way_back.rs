@@ -43,6 +43,8 @@ pub async fn roll_back(
 ) -> Result<AppliedRevision, Error> {
     let name = &order.deployment;
     let before = plane.state(true).await?;
+    caller.require(&before, Role::Deploy, Some(name))?;
+
     let command = Command::go_back(order.clone());
     let mut applied = commit_revision(plane, caller, name, command).await?;
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::deployment::{Deployment, Revision};
+use crate::cluster::migrations::{MigrationVersion, MigrationVersions};
 use crate::cluster::queries::images::ClusterImage;
 use crate::cluster::volume_copies::VolumeSnapshot;
 use crate::cluster::way_back::SavedFile;
@@ -14,6 +15,7 @@ use crate::hash::{hex, unhex};
 use crate::id::DeploymentName;
 use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
+use crate::manifest::spec::ServiceKind;
 use crate::manifest::spec::{Content, FileKind};
 use crate::time::Timestamp;
 
@@ -127,6 +129,9 @@ pub struct SavedDeployment {
     /// before format 4 has none.
     #[serde(default)]
     spec: Option<DeploymentSpec>,
+    /// The versions of its migrations. A backup from before format 4 has none.
+    #[serde(default)]
+    migrations: Option<MigrationVersions>,
     /// The hex-encoded bytes of all files, by hash.
     blobs: BTreeMap<String, String>,
     /// The kind, name and hash of each cluster secret and config that it uses.
@@ -178,6 +183,7 @@ impl SavedDeployment {
         Self {
             bundle: Bundle::clone(&revision.bundle),
             spec: Some(DeploymentSpec::clone(spec)),
+            migrations: Some(revision.release.migrations.clone()),
             blobs: blobs.collect(),
             shared,
             variables: BTreeMap::new(),
@@ -213,11 +219,9 @@ impl SavedDeployment {
         at: Timestamp,
     ) -> Option<DeploymentSpec> {
         let kept = || {
-            let mut revisions = state.deployments.get(&parsed.name)?.revisions.values();
-            let revision = revisions.rfind(|revision| {
-                revision.at <= at && revision.bundle.has_same_files(&self.bundle)
-            })?;
-            Some(DeploymentSpec::clone(&revision.spec))
+            Some(DeploymentSpec::clone(
+                &self.kept_revision(state, &parsed.name, at)?.spec,
+            ))
         };
         let mut spec = self.spec.clone().or_else(kept)?;
 
@@ -230,6 +234,56 @@ impl SavedDeployment {
         }
         self.fill(&mut spec.contents);
         Some(spec)
+    }
+
+    /// Returns the versions of the migrations of `spec`. An unknown one gets the time of the backup,
+    /// so that it does not count as later than those of the releases that have followed.
+    pub fn migrations(
+        &self,
+        state: &ClusterState,
+        spec: &DeploymentSpec,
+        at: Timestamp,
+    ) -> MigrationVersions {
+        let kept = || {
+            Some(
+                &self
+                    .kept_revision(state, &spec.name, at)?
+                    .release
+                    .migrations,
+            )
+        };
+        let known = self.migrations.as_ref().or_else(kept);
+        let unknown = MigrationVersion {
+            created_at: at,
+            revision: 0,
+        };
+
+        spec.services
+            .iter()
+            .filter(|(_, service)| {
+                service.kind == ServiceKind::Job || !service.pre_start.is_empty()
+            })
+            .map(|(name, _)| {
+                (
+                    name.clone(),
+                    *known.and_then(|known| known.get(name)).unwrap_or(&unknown),
+                )
+            })
+            // The clock of another cluster may have been ahead.
+            .filter(|(_, version)| version.created_at <= state.clock)
+            .collect()
+    }
+
+    fn kept_revision<'a>(
+        &self,
+        state: &'a ClusterState,
+        name: &DeploymentName,
+        at: Timestamp,
+    ) -> Option<&'a Revision> {
+        let revisions = state.deployments.get(name)?.revisions.values();
+        revisions.map(AsRef::as_ref).rfind(|revision: &&Revision| {
+            revision.at <= at && revision.bundle.has_same_files(&self.bundle)
+        })
     }
 
     /// Returns the secrets and configs of the cluster that it used, each with its bytes.

@@ -271,10 +271,7 @@ fn stages<'a>(
 fn have_stopped(state: &ClusterState, transfer: &Transfer, node: &NodeName) -> bool {
     let is_stopping = |deployment: &Deployment| {
         // The release that `jaco rollback --data` undoes may write through the network.
-        let data = &deployment.update().data;
-        let is_undo = data
-            .as_ref()
-            .is_some_and(|data| data.is_restore && data.is_running());
+        let is_undo = deployment.is_restoring();
         let may_write = |replica: &Replica| {
             is_undo && !deployment.is_up_to_date(replica) && !state.is_lost(&replica.node)
                 || transfer

@@ -306,7 +306,7 @@ fn regression_rollback_without_target_is_rejected() {
     cluster
         .deploy(deployment("web", [("web", service(1, "b"))]))
         .unwrap();
-    cluster.must(rollback("web"));
+    cluster.must(revert("web".into(), Some(1)));
     let spec = cluster.state.deployments[&DeploymentName::new("web")]
         .spec()
         .clone();

@@ -167,44 +167,6 @@ fn rollback_keeps_newest_secret_even_if_it_fails() {
 }
 
 #[test]
-fn automatic_rollback_keeps_a_new_secret_file() {
-    let release = |image: &str, value| {
-        let compose = format!(
-            "services: {{web: {{image: {image}, secrets: [key], ports: ['8080:80']}}}}\n\
-             secrets: {{key: {{file: key}}}}"
-        );
-        Project::default().file("key", value).spec(JACO, &compose)
-    };
-    let mut cluster = Cluster::of(1);
-    cluster.deploy(release("web", "leaked")).unwrap();
-    cluster.settle();
-
-    cluster.deploy(release("broken", "new")).unwrap();
-    cluster.obey();
-    cluster.schedule();
-    let replica = cluster
-        .state
-        .replicas()
-        .find(|replica| replica.revision == 2)
-        .unwrap();
-    cluster.must(Command::Observe {
-        node: replica.node.clone(),
-        observations: vec![seen(replica, ReplicaState::Failed)],
-    });
-    cluster.schedule();
-    cluster.settle();
-
-    assert_eq!(shop(&cluster).spec().services["web"].container.image, "web");
-    assert_eq!(secret(&cluster), sha256_hex(b"new"));
-    assert!(
-        cluster
-            .state
-            .replicas()
-            .all(|replica| replica.revision == 3)
-    );
-}
-
-#[test]
 fn scoped_token_cannot_add_a_cluster_secret() {
     let mut cluster = with_files();
     let scoped = Rights {

@@ -249,7 +249,7 @@ fn rollout_pauses_if_only_a_secret_file_is_new() {
     cluster.must(apply("new"));
     fail_newest(&mut cluster, "web");
     run(&mut cluster);
-    assert!(details(&cluster).contains("secrets are never rolled back"));
+    assert!(details(&cluster).contains("secrets and variables are never rolled back"));
 }
 
 #[test]

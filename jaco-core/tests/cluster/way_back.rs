@@ -5,12 +5,15 @@ use std::sync::Arc;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState;
+use jaco_core::cluster::migrations::MigrationVersions;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope, RollbackTarget, SavedRelease};
+use jaco_core::deployments::view::deployment::detail;
 use jaco_core::deployments::way_back::plan::describe;
 use jaco_core::hash::sha256_hex;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_testkit::builders::Cluster;
+use std::collections::BTreeMap;
 
 use crate::support::updates::{act, run, serving};
 use crate::support::{JACO, Project, lines, shop};
@@ -28,17 +31,22 @@ services:
     environment: {URL: 'vTAG://${KEY}'}
     env_file: web.env
     secrets: [token]
+    volumes: ['./.env:/app/.env:ro']
     ports: PORTS
 secrets: {token: {file: token}}
 ";
 
 fn apply(cluster: &mut Cluster, tag: &str, settings: &str, value: &str, ports: &str) {
+    let compose = COMPOSE.replace("TAG", tag).replace("PORTS", ports);
+    apply_files(cluster, settings, &compose, value);
+}
+
+fn apply_files(cluster: &mut Cluster, settings: &str, compose: &str, value: &str) {
     let project = Project::default()
         .file(".env", &format!("KEY={value}"))
         .file("web.env", &format!("MAIL_KEY={value}"))
         .file("token", value);
-    let compose = COMPOSE.replace("TAG", tag).replace("PORTS", ports);
-    let resolved = project.resolve(&format!("{JACO}{settings}"), &compose);
+    let resolved = project.resolve(&format!("{JACO}{settings}"), compose);
     assert_eq!(lines(&resolved.report), "");
 
     cluster.must(Command::Apply {
@@ -79,6 +87,7 @@ fn restore(cluster: &Cluster) -> RollbackOrder {
         bundle: Arc::clone(&first.bundle),
         spec: Arc::clone(&first.spec),
         at: first.at,
+        migrations: MigrationVersions::new(),
         files: Vec::new(),
         variables: None,
     };
@@ -101,6 +110,8 @@ fn assert_old_code_is_protected(cluster: &mut Cluster) {
     assert_eq!(web.container.environment["MAIL_KEY"], "rotated");
     assert!(format!("{web:?}").contains(&sha256_hex(b"rotated")));
     assert!(!format!("{web:?}").contains(&sha256_hex(b"leaked")));
+
+    assert!(format!("{web:?}").contains(&sha256_hex(b"KEY=rotated")));
 
     assert!(web.ports.is_empty());
     let rules = |path| &spec.route_for("shop.test", path).unwrap().rules;
@@ -128,6 +139,9 @@ fn every_order_keeps_the_protection() {
 
         cluster.must(Command::go_back(order));
         assert_old_code_is_protected(&mut cluster);
+
+        let shown = detail(&cluster.state, &"shop".into(), false, &BTreeMap::new()).unwrap();
+        assert_eq!(shown.kept.len(), 3, "{:?}", shown.kept);
     }
 }
 
@@ -223,4 +237,49 @@ fn stop_outlasts_a_rollback_to_a_revision() {
     cluster.must(shop::rollback(RollbackScope::Revision, Some(1)));
     run(&mut cluster);
     assert!(serving(&cluster, "web").is_empty());
+}
+
+#[test]
+fn renamed_service_keeps_the_protection() {
+    let mut cluster = Cluster::of(3);
+    apply(&mut cluster, "1", ROUTE, "leaked", "['9000:9000']");
+    run(&mut cluster);
+
+    let compose = COMPOSE
+        .replace("TAG", "2")
+        .replace("PORTS", "[]")
+        .replace("  web:", "  app:");
+    apply_files(
+        &mut cluster,
+        &RESTRICTED.replace("web", "app"),
+        &compose,
+        "rotated",
+    );
+    run(&mut cluster);
+
+    cluster.must(Command::go_back(rollback()));
+    assert_old_code_is_protected(&mut cluster);
+}
+
+#[test]
+fn removed_service_keeps_its_stop_and_gets_the_new_key() {
+    let compose =
+        |services: &str| format!("services: {{web: {{image: a, env_file: web.env}}{services}}}");
+    let mut cluster = Cluster::of(3);
+    apply_files(
+        &mut cluster,
+        "",
+        &compose(", mailer: {image: m, env_file: web.env}"),
+        "leaked",
+    );
+    run(&mut cluster);
+    cluster.must(shop::scale("mailer", 0));
+    run(&mut cluster);
+    apply_files(&mut cluster, "", &compose(""), "rotated");
+    run(&mut cluster);
+
+    cluster.must(Command::go_back(rollback()));
+    let mailer = &spec(&cluster).services["mailer"];
+    assert_eq!(mailer.replicas, 0);
+    assert_eq!(mailer.container.environment["MAIL_KEY"], "rotated");
 }

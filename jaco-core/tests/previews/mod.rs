@@ -9,10 +9,12 @@ use std::time::Duration;
 use jaco_core::access::Rights;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::sources::GitSource;
+use jaco_core::cluster::way_back::RollbackOrder;
 use jaco_core::cluster::{Applied, Command};
 use jaco_core::deployments::previews::{
     check_rehearsal, expiry, is_orphan, parent_notices, prepare,
 };
+use jaco_core::use_cases::way_back;
 
 use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::deployments::rules::check_revision;
@@ -444,7 +446,9 @@ fn rollback_names_the_previews_that_it_ends() {
     .unwrap();
     up(&mut cluster, "pr-1").unwrap();
 
-    let plan = shop::rollback_plan(&cluster, RollbackScope::Release, Some(1));
+    let mut order = RollbackOrder::new("shop".into(), RollbackScope::Release, Some(1));
+    order.terms.takes_old_values = true;
+    let plan = way_back::plan(&cluster.state, &order);
     assert!(
         texts(&plan.unwrap().notices)
             .concat()

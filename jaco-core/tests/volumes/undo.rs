@@ -310,6 +310,12 @@ fn failed_undo(stages: usize) -> Cluster {
     cluster
 }
 
+fn complete_all(cluster: &mut Cluster) {
+    while transfer(cluster).is_some() {
+        end_stage(cluster, None);
+    }
+}
+
 #[test]
 fn no_version_starts_on_half_restored_data() {
     // The first volume is overwritten in its third stage.
@@ -323,10 +329,9 @@ fn no_version_starts_on_half_restored_data() {
             stages > 1
         );
 
+        complete_all(&mut cluster);
         undo(&mut cluster, 1).unwrap();
-        while transfer(&cluster).is_some() {
-            end_stage(&mut cluster, None);
-        }
+        complete_all(&mut cluster);
         assert_eq!(serving(&cluster, "web"), ["app:1"]);
     }
 }

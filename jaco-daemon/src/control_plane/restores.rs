@@ -174,7 +174,8 @@ impl LocalControlPlane {
         if !request.is_preview {
             self.store_files(caller, &saved, &mut spec).await?;
 
-            if !is_known && !saved.variables.is_empty() {
+            let takes_variables = !is_known || request.terms.takes_old_values;
+            if takes_variables && !saved.variables.is_empty() {
                 let values = saved.variables.clone();
                 stored_variables =
                     Some(variables::store_with_saved(self, caller, name, values).await?);
@@ -184,6 +185,7 @@ impl LocalControlPlane {
         take_bytes(&mut bundle.contents);
         take_bytes(&mut spec.contents);
         Ok(SavedRelease {
+            migrations: saved.migrations(&state, &spec, newest.at),
             bundle: Arc::new(bundle),
             spec: Arc::new(spec),
             at: newest.at,

@@ -5,14 +5,35 @@
 
 use std::collections::BTreeSet;
 
-use super::KeptValue;
+use super::value::KeptValue;
 use crate::openings::Opening;
 use crate::route_rules::RouteRules;
 use crate::spec::{DeploymentSpec, RouteSpec, ServiceSpec};
 use crate::values::error::Error;
 use crate::values::id::ServiceName;
+use crate::values::image_reference::repository_with_registry;
 
 impl DeploymentSpec {
+    /// Returns the services that may have taken the place of one of `old`: the one with its name, or
+    /// else the new ones that have its image or a route. There are none if it was only removed.
+    pub fn heirs_of(&self, old: &Self, name: &ServiceName) -> Vec<&ServiceName> {
+        if let Some((own, _)) = self.services.get_key_value(name) {
+            return vec![own];
+        }
+
+        let repository = |service: &ServiceSpec| repository_with_registry(&service.container.image);
+        let former = old.services.get(name).and_then(repository);
+        self.services
+            .iter()
+            .filter(|(own, _)| !old.services.contains_key(*own))
+            .filter(|(own, service)| {
+                repository(service) == former
+                    || self.routes.iter().any(|route| route.service == **own)
+            })
+            .map(|(own, _)| own)
+            .collect()
+    }
+
     /// Takes the access rules, the closed addresses and the backup settings of `running`, and
     /// returns those that differed.
     ///
@@ -44,7 +65,15 @@ impl DeploymentSpec {
         }
 
         for (name, service) in services {
-            keep_service(name, service, running, &mut kept);
+            let heirs = running.heirs_of(&old, name);
+            let has_new_rules = routes
+                .iter()
+                .any(|route| route.service == *name && !old.routes.contains(route));
+
+            // A service that has been removed comes back with its ports.
+            if !heirs.is_empty() || has_new_rules {
+                keep_service(name, service, &heirs, running, &mut kept);
+            }
         }
 
         default_policy.clone_from(&running.default_policy);
@@ -84,6 +113,7 @@ impl DeploymentSpec {
 fn keep_service(
     name: &ServiceName,
     service: &mut ServiceSpec,
+    heirs: &[&ServiceName],
     running: &DeploymentSpec,
     kept: &mut BTreeSet<KeptValue>,
 ) {
@@ -130,20 +160,18 @@ fn keep_service(
         links: _,
     } = service;
 
-    // A service that has been removed comes back with its ports.
-    let Some(current) = running.services.get(name) else {
-        return;
-    };
-    backup_timeouts.clone_from(&current.backup_timeouts);
+    if let Some(current) = running.services.get(name) {
+        backup_timeouts.clone_from(&current.backup_timeouts);
+    }
 
     ports.retain_mut(|port| {
-        if port.is_local || running.replaces_port(name, port) {
+        if port.is_local || heirs.iter().any(|heir| running.replaces_port(heir, port)) {
             return true;
         }
 
         kept.insert(KeptValue::Closed(Opening::Port(port).to_string()));
         port.is_local = true;
-        let mut own = current.ports.iter();
+        let mut own = heirs.iter().flat_map(|heir| &running.services[*heir].ports);
         own.any(|own| (own.container, own.protocol) == (port.container, port.protocol))
     });
     host_ports.retain(|used| ports.iter().any(|port| (port.host, port.protocol) == *used));
@@ -199,10 +227,11 @@ fn protected_routes(
 
     // A service that has been removed comes back with its routes.
     routes.retain(|route| {
-        let is_closed = running.services.contains_key(&route.service)
+        let heirs = running.heirs_of(old, &route.service);
+        let is_closed = !heirs.is_empty()
             && old.routes.iter().any(|own| has_same_address(own, route))
             && successors(route, old, running).all(|current| {
-                current.service != route.service && !has_same_address(current, route)
+                !heirs.contains(&&current.service) && !has_same_address(current, route)
             })
             && !running.replaces_route(old, route);
         if is_closed {
@@ -220,15 +249,16 @@ fn successors<'a>(
     old: &DeploymentSpec,
     running: &'a DeploymentSpec,
 ) -> impl Iterator<Item = &'a RouteSpec> + use<'a> {
+    let heirs = running.heirs_of(old, &route.service);
     let selected = running.route_for(route.domain.as_str(), &route.path);
     let selected = selected.filter(|current| current.rules.redirect.is_none());
     let has_moved = selected.is_none_or(|current| {
-        current.service != route.service && !has_same_address(current, route)
+        !heirs.contains(&&current.service) && !has_same_address(current, route)
     });
 
     let moved = running.routes.iter().filter(|current| {
         has_moved
-            && current.service == route.service
+            && heirs.contains(&&current.service)
             && old.routes.iter().all(|own| !has_same_address(own, current))
     });
 

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::KeptValue;
+use super::value::KeptValue;
 use crate::annotations::BundleFacts;
 use crate::bundle::Bundle;
 use crate::edits::replace;
@@ -47,7 +47,13 @@ pub(super) fn keep(old: &mut Bundle, newer: &Bundle) -> Result<BTreeSet<String>,
 
     let mut kept = BTreeSet::from_iter(changed.keys().cloned());
     for service in document.section_mut("services") {
-        for (key, value) in replaced_entries(&service.key, &before, &after) {
+        let entries = if after.has_service(&service.key) {
+            replaced_entries(&service.key, &before, &after)
+        } else {
+            inherited_entries(&service.key, &before, &after)?
+        };
+
+        for (key, value) in entries {
             set_entry(&mut service.value, &key, &value);
             kept.insert(key);
         }
@@ -122,6 +128,48 @@ fn replaced_entries(
         }
     });
     entries
+}
+
+/// Returns the entries of a renamed or removed service that have changed in its env files. Those
+/// files now belong to a new service, or to one that had the same values.
+fn inherited_entries(
+    service: &str,
+    before: &ReleaseVariables<'_>,
+    after: &ReleaseVariables<'_>,
+) -> Result<BTreeMap<String, String>, Error> {
+    let mut entries = BTreeMap::new();
+
+    for (key, old) in before.environment(service) {
+        if !before.is_of_env_file(service, &key) || before.is_code(&key) {
+            continue;
+        }
+
+        let mut values: BTreeSet<String> = after
+            .services()
+            .filter(|heir| after.is_of_env_file(heir, &key))
+            .filter(|heir| {
+                !before.has_service(heir) || before.environment(heir).get(&key) == Some(&old)
+            })
+            .filter_map(|heir| after.environment(heir).remove(&key))
+            .collect();
+        if values.contains(&old) {
+            continue;
+        }
+
+        // These belong to the env files of other services.
+        for other in before
+            .services()
+            .filter_map(|other| before.environment(other).remove(&key))
+        {
+            values.remove(&other);
+        }
+        if values.len() > 1 {
+            let reason = format!("{service} is gone, and several services may have its value");
+            return Err(KeptValue::Variable(key).refusal(&reason));
+        }
+        entries.extend(values.pop_first().map(|value| (key, value)));
+    }
+    Ok(entries)
 }
 
 /// Sets an entry in either form of `environment`. A list keeps its order, which templates refer to.
@@ -217,6 +265,17 @@ impl<'a> ReleaseVariables<'a> {
         is_built_in(name)
             || self.facts.variable_uses.iter().any(is_of_stored_code)
             || templates.any(|used| used.fallbacks.contains_key(name) && !used.is_opaque())
+    }
+
+    fn services(&self) -> impl Iterator<Item = &str> {
+        self.document
+            .section("services")
+            .iter()
+            .map(|service| service.key.as_str())
+    }
+
+    fn has_service(&self, name: &str) -> bool {
+        self.services().any(|own| own == name)
     }
 
     fn environment(&self, service: &str) -> BTreeMap<String, String> {

@@ -52,7 +52,6 @@ impl Daemon {
     pub const LOOPS: &[&str] = &[
         "alone",
         "audit",
-        "backups",
         "blobs",
         "cert_demand",
         "certs",

@@ -315,7 +315,7 @@ fn volumes(cluster: &Cluster<'_>) -> Result<()> {
         cluster.project.path("b.tar.gz"),
     );
     host.jaco_text(&["backup", "export", "smoke/data", &first])?;
-    host.jaco_text(&["backup", "import", "copy/data", &first])?;
+    host.jaco_text(&["volume", "import", "copy/data", &first])?;
     host.jaco_text(&["backup", "export", "copy/data", &second])?;
     let mut read = Command::new("tar");
     let read = read.args(["--extract", "--to-stdout", "--file", &second, "volume/file"]);

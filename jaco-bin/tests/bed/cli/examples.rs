@@ -162,7 +162,7 @@ fn relative_binds_need_only_jaco_init() {
     std::fs::write(project.join("cut.tar.gz"), &whole[..whole.len() / 2]).unwrap();
     let cut = project.join("cut.tar.gz");
     let restore = [
-        "backup",
+        "volume",
         "import",
         "wordpress-like/db",
         cut.to_str().unwrap(),
@@ -176,7 +176,7 @@ fn relative_binds_need_only_jaco_init() {
         .jaco_json(&["volume", "list", "wordpress-like"])
         .unwrap();
     assert_eq!(volumes["volumes"].as_array().unwrap().len(), 0, "{volumes}");
-    jaco(&["backup", "import", "wordpress-like/db", "db.tar.gz"]);
+    jaco(&["volume", "import", "wordpress-like/db", "db.tar.gz"]);
     scaled(1);
     poll_ok(SOON, "it runs again, with its data", || {
         ensure!(starts() == 4);

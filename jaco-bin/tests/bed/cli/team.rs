@@ -107,3 +107,8 @@ fn going_back_keeps_protection_unless_told_otherwise() {
 fn backup_opens_next_to_production() {
     Team::form(bed("openbackup", 1)).run("undo", "open_backup");
 }
+
+#[test]
+fn rollback_after_a_restore_migrates_again() {
+    Team::form(bed("remigrate", 1)).run("undo", "migration_after_a_restore");
+}

@@ -1,19 +1,16 @@
 //! Backs up a cluster during writes and restores it on a new host.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write;
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use jaco_testkit::bed::{Bed, Host, SOON, cluster_status, join, poll_ok, poll_until};
+use jaco_testkit::bed::{Host, SOON, cluster_status, join, poll_until};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
-use crate::store;
 use crate::support::replaced::{replace, serves};
 use crate::support::{apply, bed, deploy_web, refusal, replicas, voters};
 
@@ -50,82 +47,6 @@ fn tokens(host: &Host) -> Vec<String> {
     names.collect()
 }
 
-/// Checks that the leader uploads one backup for the cluster and test-restores it.
-fn check_backup_in_store(bed: &Bed) {
-    let registry = bed.registry().address();
-    let (address, _) = registry.rsplit_once(':').unwrap();
-    let listen = || TcpListener::bind((address, 0)).unwrap();
-    let listener = bed.switch().enter(listen).unwrap();
-    let endpoint = format!("http://{}", listener.local_addr().unwrap());
-    let place = tempfile::tempdir().unwrap();
-    store::serve(listener, place.path());
-
-    let host = bed.host(3);
-    let (user, secret) = store::USER;
-    let mut command = Command::new(host.daemon().binary("jaco").unwrap());
-    command.args(["backup", "schedule", "s3://kept/shop", "--access-key", user]);
-    command
-        .args(["--endpoint", &endpoint])
-        .envs(host.environment());
-    command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = host.enter(|| command.spawn()).unwrap().unwrap();
-    let mut stdin = child.stdin.take().unwrap();
-    writeln!(stdin, "{secret}").unwrap();
-    drop(stdin);
-    assert!(child.wait_with_output().unwrap().status.success());
-    poll_until(SOON, "a backup in the store", || {
-        let shown = host.jaco_json(&["backup", "schedule"]).unwrap();
-        assert!(!shown.to_string().contains(secret));
-        let file = shown["members"][0]["file"].as_str().map(str::to_owned);
-        file.is_some_and(|file| place.path().join("kept/shop").join(file).exists())
-    })
-    .unwrap();
-}
-
-/// Checks that every member keeps the configured number of test-restored backups.
-fn keeps_scheduled_backups(bed: &Bed, directory: &str) {
-    let host = bed.host(2);
-    let kept = || -> BTreeSet<String> {
-        let entries = fs::read_dir(directory).into_iter().flatten();
-        entries
-            .map(|it| it.unwrap().file_name().into_string().unwrap())
-            .collect()
-    };
-    let mut earlier = BTreeSet::new();
-    for _ in 0..2 {
-        let words = ["backup", "schedule", directory, "--keep", "1"];
-        assert_eq!(host.jaco_json(&words).unwrap()["destination"], directory);
-        poll_ok(SOON, "a new backup of each member", || {
-            let shown = host.jaco_json(&["backup", "schedule"]).unwrap();
-            let members = shown["members"].as_array().unwrap().iter();
-            let files = members.filter_map(|it| Some(it["file"].as_str()?.to_owned()));
-            let files: BTreeSet<String> = files.collect();
-            let kept = kept();
-            let is_done = files.len() == 3 && files.is_disjoint(&earlier) && files == kept;
-            anyhow::ensure!(is_done, "{shown}\nkept: {kept:?}\nearlier: {earlier:?}");
-            Ok(())
-        })
-        .unwrap();
-        earlier = kept();
-    }
-    check_backup_in_store(bed);
-    let status = host.jaco_text(&["cluster", "status"]).unwrap();
-    assert!(status.contains("last backup "), "{status}");
-    let refused = refusal(host, &["backup", "schedule", "/proc/backups"]);
-    assert_eq!(refused["code"], "validation_failed", "{refused}");
-
-    // A new interval must not reset the number of backups to keep.
-    host.jaco_text(&["backup", "schedule", directory, "--every", "12h"])
-        .unwrap();
-    let changed = host
-        .jaco_json(&["backup", "schedule", "--consistent"])
-        .unwrap();
-    assert_eq!(changed["schedule"]["keep"], 1);
-    assert_eq!(changed["schedule"]["every_seconds"], 12 * 3_600);
-
-    host.jaco_text(&["backup", "schedule", "remove"]).unwrap();
-}
-
 #[test]
 fn backup_during_writes_restores_on_a_new_host() {
     let bed = bed("backup", 3);
@@ -137,9 +58,6 @@ fn backup_during_writes_restores_on_a_new_host() {
     apply(first, &project);
     let value = project.write("value", SECRET).unwrap().path("value");
     first.jaco_text(&["secret", "set", "key", &value]).unwrap();
-
-    let scheduled = first.directory().parent().unwrap().join("scheduled");
-    keeps_scheduled_backups(&bed, scheduled.to_str().unwrap());
 
     // The backup contains every write confirmed before it started, and none that started after it.
     let file = project.path("cluster.backup");
@@ -172,7 +90,7 @@ fn backup_during_writes_restores_on_a_new_host() {
             .windows(SECRET.len())
             .any(|part| part == SECRET.as_bytes())
     );
-    let repeated = refusal(first, &["backup", "export-state", &file]);
+    let repeated = refusal(first, &["cluster", "export", &file]);
     assert!(
         repeated.to_string().contains("name a new file"),
         "{repeated}"

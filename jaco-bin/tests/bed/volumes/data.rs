@@ -54,16 +54,16 @@ fn check_sealed(host: &Host, project: &Project) {
     ] {
         let damaged = project.path(name);
         std::fs::write(&damaged, bytes).unwrap();
-        let refused = refusal(host, &["backup", "import", "sealed/db", &damaged]);
+        let refused = refusal(host, &["volume", "import", "sealed/db", &damaged]);
         assert_eq!(refused["code"], "backup_invalid", "{name}: {refused}");
     }
     let key = project.path("state.key");
-    host.jaco_text(&["backup", "import", "sealed/db", &file])
+    host.jaco_text(&["volume", "import", "sealed/db", &file])
         .unwrap();
     host.jaco_text(&["volume", "remove", "sealed/db"]).unwrap();
 
     host.jaco_text(&["cluster", "rotate-key"]).unwrap();
-    let restore = ["backup", "import", "sealed/db", &file];
+    let restore = ["volume", "import", "sealed/db", &file];
     poll_until(SOON, "the old key is retired", || {
         let text = std::fs::read_to_string(host.daemon().state_key());
         text.is_ok_and(|text| text.contains("retired="))
@@ -163,11 +163,11 @@ fn exec_forward_and_volumes_work_across_nodes() {
     assert_eq!(containers(bed.host(2)), before, "it was not replaced");
 
     // A truncated archive and an interrupted upload both leave no volume behind.
-    let used = refusal(host, &["backup", "import", "data/db", &file]);
+    let used = refusal(host, &["volume", "import", "data/db", &file]);
     assert_eq!(used["details"]["used_by"], "data-db-1");
     let mut cut = Command::new(env!("CARGO_BIN_EXE_jaco"));
     cut.args([
-        "backup",
+        "volume",
         "import",
         "other/db",
         "-",
@@ -189,7 +189,7 @@ fn exec_forward_and_volumes_work_across_nodes() {
     child.kill().unwrap();
     child.wait().unwrap();
     poll_until(SOON, "the partial volume is removed", || volumes() == 0).unwrap();
-    host.jaco_text(&["backup", "import", "other/db", &file])
+    host.jaco_text(&["volume", "import", "other/db", &file])
         .unwrap();
     let again = project.path("again.tar.gz");
     host.jaco_text(&["backup", "export", "other/db", &again])

@@ -278,7 +278,7 @@ fn disk_that_returns_after_a_restore_is_not_used() {
 
     reboot_with("umount $DATA");
     wait_until_missing(host);
-    let restore = ["backup", "import", "shop/data", &archive];
+    let restore = ["volume", "import", "shop/data", &archive];
     poll_ok(SOON, "the restore", || host.jaco_text(&restore)).unwrap();
     run("echo new >/data/age");
 

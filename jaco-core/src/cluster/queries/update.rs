@@ -267,6 +267,12 @@ impl Deployment {
             .then_some((service, revision))
     }
 
+    /// Returns true while the current revision waits for the data that it goes back to.
+    pub(crate) fn is_restoring(&self) -> bool {
+        let mut data = self.update().data.iter();
+        data.any(|data| data.is_restore && data.is_running())
+    }
+
     /// Returns true if the current revision undoes a failed update. It has no alternative.
     fn is_reverting(&self) -> bool {
         self.is_rolled_back() && self.release().entry == ReleaseEntry::Reverted

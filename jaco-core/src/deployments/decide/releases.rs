@@ -6,7 +6,8 @@ use crate::access::Rights;
 use crate::cluster::deployment::{Deployment, Replica, RevisionCause};
 use crate::cluster::files::bind_secrets;
 use crate::cluster::queries::kept_data::keeps_data;
-use crate::cluster::releases::{ReleaseEntry, ReleaseOutcome, ServiceSizes};
+use crate::cluster::releases::ReleaseOverrides;
+use crate::cluster::releases::{ReleaseEntry, ReleaseOutcome};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::deployments::rollouts::lifecycle;
@@ -88,18 +89,19 @@ pub(super) fn conclude(deployment: &mut Deployment) {
     });
 }
 
-/// Records the release of a new revision. Without `sizes`, they follow from its cause.
+/// Records the release of a new revision.
 pub(super) fn begin(
     state: &ClusterState,
     deployment: &mut Deployment,
-    sizes: Option<ServiceSizes>,
+    overrides: ReleaseOverrides,
 ) {
     let revision = Arc::clone(deployment.revision());
     let mut earlier = deployment.releases();
     earlier.remove(&revision.number);
 
     let mut record = deployment.next_release(&earlier, &revision);
-    record.sizes = sizes.unwrap_or(record.sizes);
+    record.sizes = overrides.sizes.unwrap_or(record.sizes);
+    record.migrations.extend(overrides.migrations);
     migrations::add_versions(deployment, &mut record);
     if revision.cause == RevisionCause::Apply && applies_files(&revision.bundle) {
         record.applied_with = update_token(state, &revision.spec, &revision.identity);

@@ -76,12 +76,7 @@ fn promote(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> 
 fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Result<(), Error> {
     let name = &deployment.name;
     let reason = format!("aborted by {by}");
-    if deployment
-        .update()
-        .data
-        .as_ref()
-        .is_some_and(|data| data.is_restore && data.is_running())
-    {
+    if deployment.is_restoring() {
         return Err(refused(format!(
             "the data of {name} is being restored; `jaco volume cancel` gives that up"
         ))

@@ -277,11 +277,7 @@ pub(super) fn require_no_stage(deployment: &Deployment, name: &ServiceName) -> R
         return Ok(());
     };
 
-    let is_restoring = record
-        .data
-        .iter()
-        .any(|data| data.is_restore && data.is_running());
-    let command = if is_restoring {
+    let command = if deployment.is_restoring() {
         "jaco volume cancel"
     } else {
         "jaco rollout abort"

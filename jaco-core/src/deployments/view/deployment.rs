@@ -1,13 +1,15 @@
 //! Views of a deployment's details and history.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::deployment::Deployment;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::DeploymentName;
+use crate::manifest::kept::KeptValue;
 use crate::manifest::redact::RedactedSettings;
 use crate::status::overview::{DeploymentRow, ServiceProgress, progress, status};
 
@@ -19,6 +21,9 @@ pub struct DeploymentDetail {
     pub services: Vec<ServiceProgress>,
     /// The text of `jaco.yaml` as it was applied.
     pub jaco: String,
+    /// The settings that differ from that text, because going back has kept them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub kept: BTreeSet<KeptValue>,
     /// The resolved compose document. Values are redacted unless secrets were requested.
     pub compose: serde_json::Value,
 }
@@ -54,6 +59,15 @@ pub fn detail(
         row,
         services: progress(state, deployment),
         jaco,
+        kept: kept_settings(deployment).unwrap_or_default(),
         compose,
     })
+}
+
+fn kept_settings(deployment: &Deployment) -> Option<BTreeSet<KeptValue>> {
+    let mut revisions = deployment.revisions.values();
+    revisions.find(|revision| deployment.name.is_ordinary() && revision.cause.goes_back())?;
+
+    let mut declared = crate::manifest::parse(&deployment.revision().bundle).ok()?;
+    declared.keep_settings_of(deployment.spec()).ok()
 }

@@ -10,6 +10,7 @@ use crate::cluster::ClusterState;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::queries::expected_revision;
+use crate::cluster::releases::ReleaseOverrides;
 use crate::cluster::update::DataStage;
 use crate::cluster::volume_copies::Transfer;
 use crate::cluster::way_back::RollbackOrder;
@@ -134,15 +135,14 @@ fn restore_release(
     let granted = caller.granted();
     let granted = release.granted.map_or(granted, |own| granted.and(own));
     let cause = release.cause.clone();
-    let outcome = create_revision(
-        state,
-        caller,
-        cause,
-        bundle,
-        spec,
-        granted,
-        Some(release.sizes),
-    )?;
+    let saved = order.saved_release();
+    let overrides = ReleaseOverrides {
+        sizes: Some(release.sizes),
+        migrations: saved
+            .map(|saved| saved.migrations.clone())
+            .unwrap_or_default(),
+    };
+    let outcome = create_revision(state, caller, cause, bundle, spec, granted, overrides)?;
 
     if is_new {
         compose_origin::record(state, bundle, spec, None);

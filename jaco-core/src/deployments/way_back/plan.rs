@@ -3,9 +3,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::forward::RestoredFiles;
 use super::target::{ResolvedRollback, RestoredRelease, resolve};
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, RevisionCause};
+use crate::cluster::files::bind_secrets;
 use crate::cluster::queries::expected_revision;
 use crate::cluster::queries::kept_data::keeps_data;
 use crate::cluster::queries::lost_volumes::is_missing;
@@ -25,6 +27,7 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::notice::Notice;
 use crate::status::variables::outdated_notice;
 use crate::time::Timestamp;
+use crate::volumes::undo;
 
 /// The output of `jaco rollback --dry-run` and `jaco backup restore --dry-run`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -123,6 +126,19 @@ pub fn describe(state: &ClusterState, order: &RollbackOrder) -> Result<RollbackP
         notices: Vec::new(),
     };
 
+    let data_at = plan
+        .volumes
+        .iter()
+        .filter(|swap| swap.origin.is_none())
+        .filter_map(|swap| swap.data_at)
+        .min();
+    if let Some((running, at)) = running.zip(data_at)
+        && !order.terms.takes_old_values
+    {
+        plan.notices
+            .extend(newer_secrets(state, running, order, at));
+    }
+
     let Some(release) = &resolved.release else {
         return Ok(plan);
     };
@@ -217,7 +233,6 @@ fn add_release(
             .extend(choice_notice(running, plan.to_release, has_data));
 
         if has_data {
-            plan.notices.extend(newer_secrets(&target.spec, spec));
             plan.notices.extend(unsaved_volumes(spec, &plan.volumes));
         }
     }
@@ -264,18 +279,36 @@ fn choice_notice(deployment: &Deployment, release: u64, has_data: bool) -> Optio
     }
 }
 
-/// Returns a warning if the restored services keep values that are newer than their data.
-fn newer_secrets(saved: &DeploymentSpec, restored: &DeploymentSpec) -> Option<Notice> {
-    let changed: Vec<&str> = restored
-        .services
-        .keys()
-        .filter(|name| restored.changes_service(saved, name))
-        .map(ServiceName::as_str)
-        .collect();
+/// Returns a warning if services have secrets or variables that are newer than data from `at`.
+fn newer_secrets(
+    state: &ClusterState,
+    running: &Deployment,
+    order: &RollbackOrder,
+    at: Timestamp,
+) -> Option<Notice> {
+    let revisions = || running.revisions.values();
+    let written_by = match order.target {
+        // The snapshot before an update is taken after the update's revision was created.
+        RollbackTarget::Revision { to, .. } => running
+            .revisions
+            .get(&to.or_else(|| Some(undo::target(running, None).ok()?.base))?),
+        _ => revisions()
+            .rfind(|revision| revision.at <= at)
+            .or_else(|| revisions().next()),
+    };
+    let (bundle, saved) = match order.saved_release() {
+        Some(saved) => (&saved.bundle, &saved.spec),
+        None => written_by.map(|revision| (&revision.bundle, &revision.spec))?,
+    };
 
-    (!changed.is_empty()).then(|| Notice::NewerSecrets {
-        services: changed.join(", "),
-    })
+    let mut files = RestoredFiles::new(bundle, saved);
+    files.protect(running, at).ok()?;
+    let renewed = bind_secrets(&state.files, &files.spec);
+    let services = renewed.services.keys();
+    let changed = services.filter(|name| renewed.changes_service(saved, name));
+    let services = Vec::from_iter(changed.map(ServiceName::as_str)).join(", ");
+
+    (!services.is_empty()).then_some(Notice::NewerSecrets { services })
 }
 
 fn unsaved_volumes(spec: &DeploymentSpec, restored: &[VolumeSwap]) -> Vec<Notice> {

@@ -127,7 +127,7 @@ fn target(
     // Within one release, a service without a recorded size was scaled back to that of its files.
     let is_operation = !deployment.is_between_releases();
     resized = resized
-        .reset(|_| is_operation)
+        .reset(|_, _| is_operation)
         .with_sizes_of(deployment, |_, _| true);
     let mut files = RestoredFiles::new(&healthy.bundle, &resized.spec);
     if let Err(refusal) = files.protect(deployment, healthy.at) {
@@ -140,8 +140,12 @@ fn target(
 
     let has_data_stage = deployment.update().open_data_stage().is_some();
     if (is_operation || has_new_value) && files.spec == *deployment.spec() && !has_data_stage {
-        let is_value =
-            |kept: &KeptValue| matches!(kept, KeptValue::Secret(_) | KeptValue::Variable(_));
+        let is_value = |kept: &KeptValue| {
+            matches!(
+                kept,
+                KeptValue::Secret(_) | KeptValue::Variable(_) | KeptValue::File(_)
+            )
+        };
         if files.kept.iter().any(is_value) {
             cause.message +=
                 "; secrets and variables are never rolled back, so set a value that works";

@@ -54,9 +54,11 @@ pub(super) fn resolve(
     order: &RollbackOrder,
 ) -> Result<ResolvedRollback, Error> {
     let name = &order.deployment;
-    if order.terms.options != RestoreOptions::default()
-        && matches!(order.target, RollbackTarget::Revision { scope, .. } if scope != RollbackScope::Data)
-    {
+    let has_data = match order.target {
+        RollbackTarget::Revision { scope, .. } => scope == RollbackScope::Data,
+        _ => true,
+    };
+    if order.terms.options != RestoreOptions::default() && !has_data {
         let message = "`no_save` and `overwrite` apply only to a rollback with `data`";
         return Err(Error::invalid("data", message));
     }
@@ -166,9 +168,12 @@ fn of_revision(
         && release.files.spec == *deployment.spec()
     {
         let kept = Vec::from_iter(kept.iter().map(ToString::to_string)).join(", ");
+        let earlier = first_served(deployment, [target.release.earlier_code, None]);
+        let choice = earlier.map(|earlier| format!("; `--to {earlier}` has the code before it"));
         let message = format!(
-            "revision {to} differs only in what a rollback keeps: {kept}; pass --old-values to \
-             take that back, or --to with a revision of `jaco history {name}` that has other code"
+            "revision {to} differs only in what a rollback keeps: {kept}{}; --old-values takes \
+             the old values back",
+            choice.unwrap_or_default()
         );
         return Err(no_previous_revision(deployment, message));
     }

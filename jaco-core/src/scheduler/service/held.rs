@@ -53,7 +53,7 @@ pub(super) fn heal<'a>(view: &ServiceView<'a>, plan: &mut DeploymentPlan<'a, '_>
         && spec.placement == view.spec.placement
         && spec.placement != Placement::Global;
     // A rollback is leaving that version, whose data may be gone.
-    if !is_held(view) || !is_portable || deployment.is_rolled_back() {
+    if !is_held(view) || !is_portable || deployment.is_rolled_back() || deployment.is_restoring() {
         return false;
     }
 

@@ -88,7 +88,7 @@ fn stored_label_has_no_effect_and_blocks_no_command() {
         let rollback = revert("shop".into(), Some(1));
 
         let mut cluster = Cluster::of(1);
-        for command in [apply, shop::scale("web", 0), rollback] {
+        for command in [apply, shop::scale("web", 2), rollback] {
             try_command(&cluster.state, &root.author, &command).unwrap();
             cluster.must(command);
         }

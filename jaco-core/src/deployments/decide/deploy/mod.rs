@@ -19,7 +19,8 @@ use crate::cluster::migrations::MigratedData;
 use crate::cluster::one_off::{OneOffRequest, RunKind};
 use crate::cluster::queries::bind_kinds::check_bind_kinds;
 use crate::cluster::queries::expected_revision;
-use crate::cluster::releases::{ReleaseRecord, ServiceSizes};
+use crate::cluster::releases::ReleaseOverrides;
+use crate::cluster::releases::ReleaseRecord;
 use crate::cluster::resizing::ResizedSpec;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::UpdateRecord;
@@ -342,7 +343,7 @@ pub(crate) fn create_revision(
     bundle: &Arc<Bundle>,
     spec: &Arc<DeploymentSpec>,
     granted: Granted,
-    sizes: Option<ServiceSizes>,
+    overrides: impl Into<ReleaseOverrides>,
 ) -> Applied {
     let (name, identity) = (&spec.name, &caller.identity);
 
@@ -404,7 +405,7 @@ pub(crate) fn create_revision(
     };
     changed.reschedule(spec, state.clock);
     changed.revisions.insert(number, Arc::new(revision));
-    releases::begin(state, changed, sizes);
+    releases::begin(state, changed, overrides.into());
     renew_waiting_runs(changed);
     adopt_unchanged_replicas(changed);
     let mut superseded = rollouts::begin(changed, state.clock);

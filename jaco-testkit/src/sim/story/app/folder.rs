@@ -38,15 +38,18 @@ impl ProjectFiles for AppFolder {
     }
 
     fn list(&self, path: &str) -> Result<Vec<ListedFile>, FileError> {
-        let file = ListedFile {
-            path: VOLUME_FILE.to_owned(),
-            mode: 0o644,
-            size: EMPTY_DATABASE.len() as u64,
+        let is_folder = is_same_path(path, PROJECT_PATH);
+        let size = if is_folder {
+            EMPTY_DATABASE.len()
+        } else {
+            self.read(path)?.len()
         };
 
-        is_same_path(path, PROJECT_PATH)
-            .then(|| vec![file])
-            .ok_or(FileError::NotFound)
+        Ok(vec![ListedFile {
+            path: if is_folder { VOLUME_FILE } else { "" }.to_owned(),
+            mode: 0o644,
+            size: size as u64,
+        }])
     }
 
     fn variable(&self, _: &str) -> Option<String> {

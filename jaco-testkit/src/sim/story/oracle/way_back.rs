@@ -54,8 +54,12 @@ fn bad_release_goes_back(
     };
     given(is_evident)?;
 
-    let is_back =
-        settled.after.site.works() && story.version(settled.ended) == story.version(change.began);
+    // The variables of a failed update stay.
+    let code = |at| {
+        let web = story.running(AppRole::Web, at).last()?;
+        Some((web.release, web.setting))
+    };
+    let is_back = settled.after.site.works() && code(settled.ended) == code(change.began);
     if change.files.release.quality == Quality::FailingWeb {
         return expect(is_back, "a release that answers 500 is not rolled back");
     }
