@@ -4,7 +4,6 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 
 use jaco_adapters::backup::s3::ObjectStore;
-
 use jaco_core::cluster::backup::destination::Bucket;
 use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
 

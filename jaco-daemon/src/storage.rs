@@ -72,7 +72,6 @@ impl MemberStorage {
         let backups = Arc::new(BackupService {
             member: link.member.clone(),
             blobs: Arc::clone(&blobs),
-
             media: opened.backups,
         });
 

@@ -87,7 +87,6 @@ pub mod volume_mounts;
 pub mod volume_policy;
 mod yaml;
 
-pub use crate::values::id::is_domain;
 pub use blob_source::{BindKind, BoundAs, CarriedFile};
 pub use bundle::{Bundle, parse};
 pub use classify::{KeyClass, KeyUse};
@@ -101,8 +100,9 @@ pub use resolve::{
     Build, Builds, ResolveRequest, Resolved, ServiceBuild, Source, builds, compose_files, resolve,
     service_builds, starter,
 };
-pub use starter::DomainChoice;
 pub use starter::{
-    Starter, StarterSecret, deployment_name, is_private, trial_address, trial_domain,
+    DomainChoice, Starter, StarterSecret, deployment_name, is_private, trial_address, trial_domain,
     without_folder,
 };
+
+pub use crate::values::id::is_domain;

@@ -63,7 +63,7 @@ impl DeploymentSpec {
     }
 
     /// Returns the routes that keep out some clients that `old` admits.
-    pub fn restricted_since<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = &'a RouteSpec> {
+    fn restricted_since<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = &'a RouteSpec> {
         self.routes.iter().filter(|route| {
             old.route_for(route.domain.as_str(), &route.path)
                 .filter(|before| before.rules.redirect.is_none())

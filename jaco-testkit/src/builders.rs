@@ -13,8 +13,7 @@ use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
 use jaco_core::cluster::{Applied, ClusterState, Command, Proposal, invariants};
 use jaco_core::error::Error;
 use jaco_core::id::{ClusterId, DeploymentName, MeshKey, NodeName, ServiceName, SpecHash};
-use jaco_core::log::decide;
-use jaco_core::log::{self, LogFollower};
+use jaco_core::log::{self, LogFollower, decide};
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::spec::{
     ContainerSpec, DeploymentSpec, Mount, MountSource, NetworkAttachment, NetworkSpec, Resources,

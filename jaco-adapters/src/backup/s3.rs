@@ -51,7 +51,6 @@ pub struct ObjectStore {
     credentials: Credentials,
     /// Key prefix, which is either empty or ends with a slash.
     folder: String,
-
     client: web::WebClient<Body>,
 }
 
@@ -84,7 +83,6 @@ impl ObjectStore {
                 "" => String::new(),
                 folder => format!("{folder}/"),
             },
-
             client: web::client(TIMEOUT),
         })
     }

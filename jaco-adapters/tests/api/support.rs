@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
-use jaco_core::deployments::way_back::plan::RollbackPlan;
-
 use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal};
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::deployments::view::source_commits::CommitPlan;
+use jaco_core::deployments::way_back::plan::RollbackPlan;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::health::view::receiver::ReceiverTests;
 use jaco_core::health::view::usage_history::UsageHistory;

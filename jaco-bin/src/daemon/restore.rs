@@ -7,6 +7,7 @@ use std::path::Path;
 
 use jaco_adapters::backup::Backup;
 use jaco_adapters::system::{SystemClock, user};
+pub use jaco_cli::ports::{Restore, Restored};
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::active_tokens;
 use jaco_core::cluster::command::NewNode;
@@ -24,8 +25,6 @@ use zeroize::Zeroizing;
 
 use super::recover::{chown_to_daemon, refused, require_unreachable, stopped_config, unreadable};
 use super::wiring::{self, LinuxHost, SystemCryptography};
-
-pub use jaco_cli::ports::{Restore, Restored};
 
 /// Verifies the entire backup, then makes this host a member, effective on the daemon's next start.
 ///

@@ -85,7 +85,7 @@ fn backup_is_taken_and_restored(tab: &mut ConsoleTab, team: &Team) {
     team.run(SCRIPT, "lose_order");
     team.run(SCRIPT, "site_is_empty");
     tab.activate("Restore");
-    tab.shows_in("dialog", "orders with the backup of");
+    tab.shows_in("dialog", "goes back to");
     tab.check_layout("restore-plan");
     tab.activate("Restore");
 

@@ -178,7 +178,7 @@ fn variable_outlasts_a_rollback(tab: &mut ConsoleTab, bed: &Bed) {
 
     tab.activate("More");
     tab.activate("Previous release");
-    tab.shows("keep their current values: GREETING");
+    tab.shows("keeps the variable GREETING");
     tab.activate("Roll back");
     tab.shows("Rolling back shop");
     serves("two lines");

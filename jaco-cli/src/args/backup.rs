@@ -7,8 +7,7 @@ use clap::{Arg, Args, Subcommand};
 
 use super::store::{StoreAccessArgs, VolumeStoreArgs};
 use super::values::seconds;
-use super::volume::BackupChoice;
-use super::volume::{CreateBackupArgs, ExportVolumeArgs, RestoreRisks};
+use super::volume::{BackupChoice, CreateBackupArgs, ExportVolumeArgs, RestoreRisks};
 use super::waiting::WaitArgs;
 
 #[derive(Debug, Args)]

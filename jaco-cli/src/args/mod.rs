@@ -23,19 +23,17 @@ mod waiting;
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
-use clap_complete::Shell;
-use help::WithHelp;
-use values::{scaling, seconds};
-
 pub(crate) use api::{ApiCommand, ConsoleArgs, ExposeArgs};
 pub(crate) use backup::{
     BackupArgs, BackupCommand, ImportStateArgs, RestoreArgs, RestoreBackupArgs,
 };
+use clap::{Args, Parser, Subcommand};
+use clap_complete::Shell;
 pub(crate) use cluster::{ClusterCommand, NodeCommand};
 pub(crate) use dns::DnsCommand;
 pub(crate) use exec::{CopyArgs, Exec, Forward, RunArgs};
 pub(crate) use global::{Format, Global};
+use help::WithHelp;
 pub(crate) use help::overview;
 pub(crate) use inputs::{ComposeFiles, InputArgs};
 pub(crate) use past::{Audit, HistoryArgs, Logs};
@@ -47,6 +45,7 @@ pub(crate) use store::{BucketArgs, StoreAccessArgs, VolumeStoreArgs};
 pub(crate) use up::{Down, Up};
 pub(crate) use upgrade::{ClusterUpgrade, MigrateCommand, SelfUpgrade};
 pub(crate) use values::{LabelChange, Scaling, domain};
+use values::{scaling, seconds};
 pub(crate) use volume::{
     BackupChoice, CreateBackupArgs, ExportVolumeArgs, VolumeCommand, VolumeName,
 };

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use super::rollback;
 use futures::StreamExt;
 use jaco_core::error::Error;
 use serde_json::json;
@@ -11,7 +10,7 @@ use serde_json::json;
 pub(crate) use super::offline::restore as import_state;
 use super::target::{list_filter, volumes};
 use super::volume_store::{self};
-use super::{restore, volume, volume_copies};
+use super::{restore, rollback, volume, volume_copies};
 use crate::archive::{ArchiveWriter, size};
 use crate::args::{self, BackupCommand};
 use crate::connection::client;

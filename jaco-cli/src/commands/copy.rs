@@ -6,7 +6,6 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::opened_backup::with_copy;
 use async_trait::async_trait;
 use futures::StreamExt;
 use jaco_client::messages;
@@ -17,6 +16,7 @@ use jaco_core::ports::container_runtime::Archive;
 use parking_lot::Mutex;
 use serde_json::json;
 
+use super::opened_backup::with_copy;
 use super::{target, waiting};
 use crate::args::CopyArgs;
 use crate::connection::client;

@@ -3,7 +3,6 @@
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::Path;
 
-use super::opened_backup::with_copy;
 use async_trait::async_trait;
 use crossterm::terminal;
 use futures::StreamExt;
@@ -12,6 +11,7 @@ use jaco_core::error::Error;
 use jaco_core::ports::container_exec::{ExecInput, ExecInputs, TerminalSize};
 use tokio::sync::{mpsc, oneshot};
 
+use super::opened_backup::with_copy;
 use super::{target, waiting};
 use crate::args::{Exec, RunArgs, WaitArgs};
 use crate::connection::{client, with_retries};

@@ -1,5 +1,8 @@
 //! Runs `jaco exec` or `jaco cp` in a private copy of a service on a backup.
 
+use jaco_client::messages;
+use jaco_core::error::Error;
+
 use super::follow::require_converged;
 use super::preview::await_data;
 use super::rehearsal::{new_name, removing_afterwards};
@@ -7,8 +10,6 @@ use super::volume_copies::time_argument;
 use crate::args::BackupChoice;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
-use jaco_client::messages;
-use jaco_core::error::Error;
 
 /// Maximum time for unpacking the backup, in seconds. A large one takes hours.
 const DATA_TIMEOUT: u64 = 6 * 3_600;

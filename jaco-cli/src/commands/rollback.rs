@@ -1,21 +1,19 @@
 //! `jaco rollback` and `jaco backup restore`: show a plan, and then carry out exactly that plan.
 
-use super::change_line::describe;
-use super::confirm::confirm;
-use super::revisions::revision;
-use super::target::deployment_or_local;
-use super::target::volumes_exactly;
-use super::volume_copies::{self, size, time_argument};
-use super::volume_copies::{age, await_transfers};
-use super::waiting::conclude;
-use crate::args::RollbackArgs;
-use crate::args::{RestoreBackupArgs, WaitArgs};
-use crate::connection::{client, with_retries};
-use crate::printer::notice_line;
-use crate::{Context, Failure, go_output};
 use jaco_client::messages;
 use jaco_core::deployments::way_back::plan::{KeptValue, NewerData, RollbackPlan, VolumeSwap};
 use jaco_core::error::Error;
+
+use super::change_line::describe;
+use super::confirm::confirm;
+use super::revisions::revision;
+use super::target::{deployment_or_local, volumes_exactly};
+use super::volume_copies::{self, age, await_transfers, size, time_argument};
+use super::waiting::conclude;
+use crate::args::{RestoreBackupArgs, RollbackArgs, WaitArgs};
+use crate::connection::{client, with_retries};
+use crate::printer::notice_line;
+use crate::{Context, Failure, go_output};
 
 pub(crate) async fn run(context: &Context, args: RollbackArgs) -> Result<(), Failure> {
     let deployment = deployment_or_local(context, args.deployment).await?;

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::deployment::{Deployment, Revision};
 use super::releases::{ServiceSize, ServiceSizes, resize};
 use crate::id::ServiceName;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
-use serde::{Deserialize, Serialize};
 
 /// The spec of a release with operations laid over it.
 pub(crate) struct ResizedSpec {

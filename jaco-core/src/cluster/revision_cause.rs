@@ -2,11 +2,12 @@
 
 use std::fmt;
 
+use jaco_manifest::as_text;
+
 use super::audit::EventType;
 use super::files::kind_name;
 use crate::id::ServiceName;
 use crate::manifest::spec::FileKind;
-use jaco_manifest::as_text;
 
 /// The reason why a revision was created.
 #[derive(Clone, Debug, PartialEq, Eq)]

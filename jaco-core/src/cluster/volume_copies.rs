@@ -17,7 +17,6 @@ use super::restore_options::RestoreOptions;
 use super::rows::rows;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName};
-
 use crate::manifest::spec::VolumeSpec;
 use crate::time::Timestamp;
 

@@ -48,8 +48,7 @@ use crate::deployments::decide::{
     previews, releases, schedule, settings, sources, usage, variables,
 };
 use crate::deployments::rollouts::{job_reruns, lifecycle, update_actions, updates};
-use crate::deployments::rules;
-use crate::deployments::way_back;
+use crate::deployments::{rules, way_back};
 use crate::error::{Error, ErrorCode};
 use crate::health::decide::incidents;
 use crate::id::{DeploymentKind, DeploymentName, Identity, NodeName};
@@ -59,10 +58,9 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 use crate::members::decide::{imports, keys, membership, node_findings};
 use crate::network::decide::networks;
-use crate::volumes::decide::migrations;
 use crate::volumes::decide::{
-    compose_origin, hooks, host_data, losses, mounts, names, records, update_data, volume_copies,
-    volumes,
+    compose_origin, hooks, host_data, losses, migrations, mounts, names, records, update_data,
+    volume_copies, volumes,
 };
 
 /// Changes the state as a proposal asks. A rejected or repeated one changes nothing.
@@ -382,7 +380,6 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             image_updates::run(state, caller, name, command.clone())
         }
         Command::ScaleTogether(name, sizes) => deploy::scale_together(state, caller, name, sizes),
-
         Command::SetVariables { basis, hash, size } => {
             variables::replace(state, caller, basis, hash, *size)
         }

@@ -13,15 +13,14 @@ use std::time::Duration;
 use crate::cluster::backup::destination::{Destination, SECRET_KEY};
 use crate::cluster::certs::{imported_key_name, key_name};
 use crate::cluster::incidents;
+pub use crate::cluster::key_records::{
+    HeldKeys, KeyStep, Keys, PreviousCa, Request, Resealed, SealedRecord,
+};
 use crate::cluster::node::{Node, NodeCondition};
 use crate::cluster::state::{Cluster, ClusterState};
 use crate::cluster::volume_copies::STORE_PASSWORD;
 use crate::hash::{sha256_hex, unhex};
 use crate::time::Timestamp;
-
-pub use crate::cluster::key_records::{
-    HeldKeys, KeyStep, Keys, PreviousCa, Request, Resealed, SealedRecord,
-};
 
 /// The lifetime of a member's certificate.
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);

@@ -39,8 +39,6 @@ pub mod volume_worker;
 pub mod web_probe;
 pub mod webhook;
 
-pub use crate::manifest::project_files;
-pub use crate::random::Ids;
 pub use backup_store::BackupStoreError;
 pub use blob_store::{BlobStore, DataDisk};
 pub use bridge_networks::BridgeNetworks;
@@ -71,3 +69,6 @@ pub use system_probe::SystemProbe;
 pub use volume_store::VolumeStore;
 pub use web_probe::WebProbe;
 pub use webhook::Webhook;
+
+pub use crate::manifest::project_files;
+pub use crate::random::Ids;

@@ -11,10 +11,9 @@ use crate::cluster::queries::holds::AutomaticChange;
 use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::update::OpenStage;
 use crate::id::ServiceName;
-use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::spec::{
-    FailureAction, Healthcheck, NetworkMode, RestartCondition, ServiceKind, ServiceSpec,
-    UpdateConfig,
+    DeploymentSpec, FailureAction, Healthcheck, NetworkMode, RestartCondition, ServiceKind,
+    ServiceSpec, UpdateConfig,
 };
 use crate::time::Timestamp;
 

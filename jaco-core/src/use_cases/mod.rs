@@ -16,19 +16,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+pub use offload::{Offload, SameThread};
 use receipt::{MaintenanceSet, RunStarted};
+use revisions::commit_revision;
 
 use crate::access::{Caller, Role};
 use crate::cluster::deployment::Maintenance;
 use crate::cluster::update_action::UpdateAction;
 use crate::cluster::{ClusterState, Command, Outcome};
 use crate::deployments::decide::deploy::admits;
-use crate::deployments::inheritance;
 use crate::deployments::rollouts::report;
 use crate::deployments::view::changes::AppliedRevision;
 use crate::deployments::view::deployment::{self, DeploymentDetail};
 use crate::deployments::view::revision_diff::{self, RevisionDiff, RevisionRange};
-use crate::deployments::{losses, rules};
+use crate::deployments::{inheritance, losses, rules};
 use crate::error::{Error, ErrorCode};
 use crate::forecast::{self, Forecast, Scenario};
 use crate::id::{DeploymentName, NodeName, ServiceName};
@@ -39,9 +40,6 @@ use crate::manifest::{Bundle, parse, placeholders};
 use crate::notice::Notice;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
 use crate::status::image_updates::{self, TagList};
-use revisions::commit_revision;
-
-pub use offload::{Offload, SameThread};
 
 /// The input of `jaco plan`.
 #[derive(Clone, Default)]

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use super::variables;
 use crate::access::{Caller, Role};
-use crate::cluster::deployment::{Deployment, service_not_found};
-
 use crate::cluster::ClusterState;
+use crate::cluster::deployment::{Deployment, service_not_found};
 use crate::cluster::variables::VariableChange;
 use crate::deployments::view::changes::{AppliedRevision, changes};
 use crate::error::{Error, ErrorCode};

@@ -7,7 +7,6 @@ use crate::cluster::Command;
 use crate::deployments::view::changes::{AppliedRevision, changes};
 use crate::error::Error;
 use crate::id::DeploymentName;
-
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
 
 /// Commits a command that creates a revision, and returns its changes.

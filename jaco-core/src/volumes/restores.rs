@@ -7,20 +7,17 @@ use super::store::SnapshotHistory;
 use super::transfers::{is_down, plan_restore, promotion, refused, restored_with};
 use super::{OwnedVolume, Wanted};
 use crate::cluster::ClusterState;
-use crate::cluster::way_back::RollbackTerms;
-use crate::id::DeploymentName;
-
 use crate::cluster::queries::lost_volumes::{self, display_key, is_missing};
 use crate::cluster::queries::unprotected::DataPlace;
+pub use crate::cluster::restore_options::RestoreOptions;
 use crate::cluster::volume_copies::{Transfer, TransferStage, VolumeSnapshot};
-
+use crate::cluster::way_back::RollbackTerms;
 use crate::error::Error;
+use crate::id::DeploymentName;
 use crate::manifest::spec::{DeploymentSpec, VolumeSpec};
 use crate::notice::Notice;
 use crate::placement::volume_group::VolumeGroup;
 use crate::shell::Suggestion;
-
-pub use crate::cluster::restore_options::RestoreOptions;
 
 /// An operator's request for a restore.
 #[derive(Clone, Debug)]

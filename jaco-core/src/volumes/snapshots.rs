@@ -14,9 +14,7 @@ use crate::error::{Error, ErrorCode};
 use crate::hash::{hex, unhex};
 use crate::id::DeploymentName;
 use crate::manifest::Bundle;
-use crate::manifest::spec::DeploymentSpec;
-use crate::manifest::spec::ServiceKind;
-use crate::manifest::spec::{Content, FileKind};
+use crate::manifest::spec::{Content, DeploymentSpec, FileKind, ServiceKind};
 use crate::time::Timestamp;
 
 /// The snapshot that an operator asks for.

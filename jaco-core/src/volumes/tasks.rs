@@ -12,9 +12,8 @@ use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState, Revis
 use crate::cluster::engine::VolumeCheck;
 use crate::cluster::queries::lost_volumes::is_missing;
 use crate::cluster::queries::volume_users::mounts_volume;
-use crate::cluster::volume_copies::BackupFailure;
 use crate::cluster::volume_copies::{
-    CopyEvent, CopyKind, CopyRecord, Transfer, TransferStage, VolumeSnapshot,
+    BackupFailure, CopyEvent, CopyKind, CopyRecord, Transfer, TransferStage, VolumeSnapshot,
 };
 use crate::cluster::volumes::{InstanceState, VolumeId};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};

@@ -18,8 +18,7 @@ use jaco_core::id::{DeploymentName, Domain, Identity, NodeName, ServiceName};
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::ports::Ids;
 use jaco_core::time::Timestamp;
-use jaco_testkit::builders::revert;
-use jaco_testkit::builders::{Cluster, bundle, deployment, service};
+use jaco_testkit::builders::{Cluster, bundle, deployment, revert, service};
 use jaco_testkit::docs::assert_page_ends_with;
 use proptest::prelude::*;
 

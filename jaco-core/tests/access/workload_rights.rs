@@ -14,8 +14,7 @@ use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::time::Timestamp;
-use jaco_testkit::builders::revert;
-use jaco_testkit::builders::{Cluster, capacity, node_report, seen};
+use jaco_testkit::builders::{Cluster, capacity, node_report, revert, seen};
 
 use crate::support::Project;
 use crate::support::shop::only;

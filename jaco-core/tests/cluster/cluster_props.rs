@@ -13,8 +13,7 @@ use jaco_core::error::ErrorCode;
 use jaco_core::id::{DeploymentName, Identity, NodeName, ServiceName};
 use jaco_core::log::{LogFollower, entries};
 use jaco_core::manifest::spec::{Placement, Protocol, PublishedPort};
-use jaco_testkit::builders::revert;
-use jaco_testkit::builders::{Cluster, bundle, deployment, service, try_command};
+use jaco_testkit::builders::{Cluster, bundle, deployment, revert, service, try_command};
 use proptest::prelude::*;
 
 /// A random operation on the cluster.

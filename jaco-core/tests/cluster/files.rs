@@ -13,8 +13,7 @@ use jaco_core::hash::sha256_hex;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind, MountSource};
 use jaco_core::time::Timestamp;
-use jaco_testkit::builders::revert;
-use jaco_testkit::builders::{Cluster, seen};
+use jaco_testkit::builders::{Cluster, revert, seen};
 
 use crate::support::{JACO, Project};
 

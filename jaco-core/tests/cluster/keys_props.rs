@@ -10,8 +10,7 @@ use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::cluster::state::Cluster as Formed;
-use jaco_core::cluster::volume_copies::STORE_PASSWORD;
-use jaco_core::cluster::volume_copies::{CopyStep, SnapshotStore};
+use jaco_core::cluster::volume_copies::{CopyStep, STORE_PASSWORD, SnapshotStore};
 use jaco_core::id::{NodeName, ReceiverName};
 use jaco_core::members::keys::{
     CERTIFICATE_LIFETIME, HeldKeys, KeyAction, KeyStep, OwnKeys, Task, ca_name,

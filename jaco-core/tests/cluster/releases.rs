@@ -16,8 +16,7 @@ use jaco_core::deployments::way_back::plan::RollbackPlan;
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::notice::Notice;
 use jaco_core::status::verdict::verdict;
-use jaco_testkit::builders::revert;
-use jaco_testkit::builders::{Cluster, try_command};
+use jaco_testkit::builders::{Cluster, revert, try_command};
 
 use crate::support::updates::{
     WaitOutcome, act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,

@@ -1,5 +1,6 @@
 //! Every way back is one entry, and keeps the current protection.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jaco_core::cluster::Command;
@@ -13,7 +14,6 @@ use jaco_core::deployments::way_back::plan::describe;
 use jaco_core::hash::sha256_hex;
 use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_testkit::builders::Cluster;
-use std::collections::BTreeMap;
 
 use crate::support::updates::{act, run, serving};
 use crate::support::{JACO, Project, lines, shop};
@@ -186,7 +186,6 @@ fn old_values_come_back_on_request() {
 
     let plan = describe(&cluster.state, &order).unwrap();
     assert!(plan.kept.is_empty() && !plan.reverted.is_empty());
-    assert_eq!(plan.weakened_route.as_deref(), Some("shop.test"));
 
     cluster.must(Command::go_back(order));
     assert_eq!(

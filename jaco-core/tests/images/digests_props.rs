@@ -1,7 +1,5 @@
 //! Digest pinning: a service runs the same image on all nodes until a new lookup is requested.
 
-use crate::support::texts;
-use jaco_testkit::builders::revert;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jaco_core::cluster::ClusterState;
@@ -9,8 +7,10 @@ use jaco_core::id::{DeploymentName, NodeName, ServiceName};
 use jaco_core::images::digests::{DigestLookup, DigestSource, images_to_look_up, missing, pin};
 use jaco_core::images::{Digest, LocalImage};
 use jaco_core::manifest::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
-use jaco_testkit::builders::{Cluster, deployment, service};
+use jaco_testkit::builders::{Cluster, deployment, revert, service};
 use proptest::prelude::*;
+
+use crate::support::texts;
 
 /// For each image: the digest from its registry, if that responds, and the image on each of two
 /// nodes.

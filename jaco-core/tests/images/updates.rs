@@ -12,8 +12,7 @@ use jaco_core::id::Identity;
 use jaco_core::images::digests::{self, DigestLookup};
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::status::tag_checks::{TagWork, next_work};
-use jaco_testkit::builders::Cluster;
-use jaco_testkit::builders::revert;
+use jaco_testkit::builders::{Cluster, revert};
 
 use crate::support::copies::set_store;
 use crate::support::updates::{details, end_hook, hooks, run};

@@ -9,14 +9,11 @@ use std::time::Duration;
 use jaco_core::access::Rights;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::sources::GitSource;
-use jaco_core::cluster::way_back::RollbackOrder;
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
 use jaco_core::cluster::{Applied, Command};
 use jaco_core::deployments::previews::{
     check_rehearsal, expiry, is_orphan, parent_notices, prepare,
 };
-use jaco_core::use_cases::way_back;
-
-use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::deployments::rules::check_revision;
 use jaco_core::deployments::view::{previews, sources};
 use jaco_core::discovery::{DnsAnswer, QueryKind, Question};
@@ -27,6 +24,7 @@ use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::members::restore::restored;
 use jaco_core::network::firewall::FirewallBasis;
 use jaco_core::ports::volume_store::LocalVolume;
+use jaco_core::use_cases::way_back;
 use jaco_core::{discovery as dns, ingress, use_cases};
 use jaco_testkit::builders::{Cluster, new_node};
 

@@ -12,8 +12,7 @@ use jaco_core::node::containers::report::{LocalReportInputs, changes};
 use jaco_core::node::containers::{desired, diff};
 use jaco_core::notice::Notice;
 use jaco_core::ports::container_runtime::{ContainerStatus, ObservedContainer};
-use jaco_testkit::builders::revert;
-use jaco_testkit::builders::{Cluster, seen};
+use jaco_testkit::builders::{Cluster, revert, seen};
 
 use crate::support::updates::{
     WaitOutcome, act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,

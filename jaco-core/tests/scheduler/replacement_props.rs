@@ -13,8 +13,7 @@ use jaco_core::manifest::spec::{
     ServiceSpec, VolumeSpec,
 };
 use jaco_core::node::containers::replacement;
-use jaco_testkit::builders::revert;
-use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
+use jaco_testkit::builders::{Cluster, data_mount, deployment, revert, seen, service};
 
 fn of(cluster: &Cluster) -> &Deployment {
     &cluster.state.deployments[&DeploymentName::new("d")]

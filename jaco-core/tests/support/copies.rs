@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::node::NodeReport;
-use jaco_core::cluster::volume_copies::TransferStage;
 use jaco_core::cluster::volume_copies::{
-    CopyEvent, CopyFinding, CopyStep, SnapshotStore, StandbyCopy, Transfer, VolumeSnapshot,
+    CopyEvent, CopyFinding, CopyStep, SnapshotStore, StandbyCopy, Transfer, TransferStage,
+    VolumeSnapshot,
 };
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::cluster::way_back::{RollbackOrder, RollbackTarget};

@@ -2,8 +2,7 @@
 
 use jaco_core::cluster::queries::volume_users::volume_users;
 use jaco_core::cluster::volumes::VolumeId;
-use jaco_testkit::builders::Cluster;
-use jaco_testkit::builders::revert;
+use jaco_testkit::builders::{Cluster, revert};
 
 use crate::support::JACO;
 use crate::support::binds::{apply, compose, deploy, deploy_with, drain, run};

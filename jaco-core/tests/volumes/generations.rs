@@ -1,6 +1,5 @@
 //! A volume that has gone backwards is found by its mark or by the store, and no other is.
 
-use crate::support::copies::restoring;
 use jaco_core::cluster::volume_copies::{CopyFinding, VolumeSnapshot};
 use jaco_core::id::NodeName;
 use jaco_core::time::Timestamp;
@@ -10,8 +9,8 @@ use jaco_core::volumes::transfers::plan_restore;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::copies::{
-    COMPOSE, VOLUME, adopt, adopt_elsewhere, back_up, complete, find, snapshot, volume, wait,
-    with_store,
+    COMPOSE, VOLUME, adopt, adopt_elsewhere, back_up, complete, find, restoring, snapshot, volume,
+    wait, with_store,
 };
 
 const YEARLY: &str = "backup: '0 0 1 1 *'\n";

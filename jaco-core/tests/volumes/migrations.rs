@@ -7,10 +7,8 @@ use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed, Running};
 use jaco_core::cluster::migrations::MigrationMarks;
 use jaco_core::cluster::volume_copies::{CopyStep, Transfer, TransferKind, TransferStage};
-use jaco_testkit::builders::revert;
-
 use jaco_core::volumes::restores::RestoreOptions;
-use jaco_testkit::builders::{Cluster, seen};
+use jaco_testkit::builders::{Cluster, revert, seen};
 
 use super::undo::{COMPOSE, end_stage, migrated};
 use crate::support::copies::{VOLUME, begin_move, succeed_until};

@@ -13,8 +13,7 @@ use jaco_core::cluster::volume_copies::{CopyEvent, CopyStep, StandbyCopy, Volume
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::id::NodeName;
 use jaco_core::volumes::transfers::{plan_move, plan_promotion, plan_restore};
-use jaco_testkit::builders::Cluster;
-use jaco_testkit::builders::revert;
+use jaco_testkit::builders::{Cluster, revert};
 use proptest::prelude::*;
 
 use crate::support::copies::{report, snapshot, succeed_until, wanted};

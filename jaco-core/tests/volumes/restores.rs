@@ -1,6 +1,5 @@
 //! A restore chooses a good backup, and names everything that it or the backups leave out.
 
-use crate::support::copies::restoring;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::deployment::{Phase, ReplicaState};
@@ -20,8 +19,8 @@ use jaco_core::volumes::view::volume_copies::status;
 use jaco_testkit::builders::{Cluster, seen};
 
 use crate::support::copies::{
-    COMPOSE, VOLUME, adopt_elsewhere, back_up, complete, find, notices, snapshot, transfer, volume,
-    wait, wanted, with_standby, with_store,
+    COMPOSE, VOLUME, adopt_elsewhere, back_up, complete, find, notices, restoring, snapshot,
+    transfer, volume, wait, wanted, with_standby, with_store,
 };
 use crate::support::shop::{lose, only};
 use crate::support::texts;

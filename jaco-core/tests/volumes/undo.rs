@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use jaco_core::cluster::Applied;
-use jaco_core::cluster::Command;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyKind, CopyStep};
 use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
+use jaco_core::cluster::{Applied, Command};
 use jaco_core::deployments::rollouts::report as rollout;
 use jaco_core::volumes::backups::plan_refill;
 use jaco_core::volumes::snapshots::{Retention, revision_of_data};
@@ -17,8 +16,7 @@ use jaco_core::volumes::store::{StoreContents, StoreRequest, StoreSettings};
 use jaco_core::volumes::tasks::{self, CopyWork};
 use jaco_core::volumes::undo::expired;
 use jaco_core::volumes::view::volume_copies::StoreReceipt;
-use jaco_testkit::builders::Cluster;
-use jaco_testkit::builders::revert;
+use jaco_testkit::builders::{Cluster, revert};
 
 use crate::support::copies::{VOLUME, complete, report, set_store, snapshot, transfer};
 use crate::support::updates::{

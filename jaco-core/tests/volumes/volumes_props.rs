@@ -14,8 +14,7 @@ use jaco_core::volumes::places::{VolumePlace, mark_filled};
 use jaco_core::volumes::transfers::without_snapshot;
 use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
 use jaco_core::volumes::{Wanted, destination, find, is_being_released};
-use jaco_testkit::builders::revert;
-use jaco_testkit::builders::{Cluster, data_mount, deployment, service};
+use jaco_testkit::builders::{Cluster, data_mount, deployment, revert, service};
 use proptest::prelude::*;
 
 use crate::support::texts;

@@ -1,6 +1,5 @@
 //! A move or a restore does not spoil the way back from the update that follows it.
 
-use crate::support::copies::restoring;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::volume_copies::TransferStage;
 use jaco_core::cluster::way_back::RollbackScope;
@@ -10,7 +9,7 @@ use jaco_core::volumes::store::SnapshotHistory;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::copies::{
-    VOLUME, begin_move, set_store, snapshot, succeed_until, wait, wanted,
+    VOLUME, begin_move, restoring, set_store, snapshot, succeed_until, wait, wanted,
 };
 use crate::support::shop::{self, observe, only};
 use crate::support::updates::{run, run_nodes, update};

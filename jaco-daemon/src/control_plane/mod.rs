@@ -18,6 +18,7 @@ mod volumes;
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use active_member::ActiveMember;
 use anyhow::Context;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::members::attempts::Attempts;
@@ -32,7 +33,6 @@ use crate::services::local_node::LocalStorage;
 use crate::storage::MemberStorage;
 use crate::supervisor::{StopReason, Supervisor, without_deadline};
 use crate::{drive, relocation, removal};
-use active_member::ActiveMember;
 
 /// The API of this daemon, before and after it joins a cluster.
 pub(crate) struct LocalControlPlane {

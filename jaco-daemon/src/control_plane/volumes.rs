@@ -7,8 +7,7 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::queries::volume_users::{external_users, volume_users};
-use jaco_core::cluster::volumes::VolumeSource;
-use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, split_sibling};
+use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, VolumeSource, split_sibling};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::deployments::way_back::plan::RollbackPlan;
 use jaco_core::error::{Error, ErrorCode};
@@ -22,13 +21,12 @@ use jaco_core::secret::Secret;
 use jaco_core::use_cases::recovery::may_export_alone;
 use jaco_core::volumes::cluster_restore::RestoreOrder;
 use jaco_core::volumes::removal::{self, VolumeRemoval};
-use jaco_core::volumes::restores;
 use jaco_core::volumes::restores::{RestoreRequest, check_import};
 use jaco_core::volumes::snapshots::SnapshotChoice;
 use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
 use jaco_core::volumes::view::recovery::{ClusterRestore, StoreListing};
 use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
-use jaco_core::volumes::{self, Wanted, ownership};
+use jaco_core::volumes::{self, Wanted, ownership, restores};
 
 use super::LocalControlPlane;
 

@@ -79,6 +79,7 @@ use std::time::Duration;
 use jaco_core::node::health::engine_watch::EngineWatch;
 use jaco_core::ports::{BlobStore, ControlPlane};
 use jaco_core::time::Timestamp;
+use resync::Resync;
 use tokio::time::Instant;
 
 use crate::components::NodeComponents;
@@ -88,7 +89,6 @@ use crate::services::state_saver::StateSaver;
 use crate::services::usage_files::UsageFiles;
 use crate::storage::MemberStorage;
 use crate::supervisor::{Supervisor, TaskSet, without_deadline};
-use resync::Resync;
 
 /// Starts every loop of a member.
 pub(crate) fn start(

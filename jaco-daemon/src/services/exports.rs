@@ -16,8 +16,7 @@ use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::{VolumeHelpers, WorkerMounts};
 use jaco_core::ports::volume_store::VolumeStore;
-use jaco_core::ports::volume_worker::SnapshotLabel;
-use jaco_core::ports::volume_worker::WorkerJob;
+use jaco_core::ports::volume_worker::{SnapshotLabel, WorkerJob};
 use jaco_core::volumes::tasks::export_pause;
 use tokio::sync::mpsc;
 

@@ -2,14 +2,11 @@
 //!
 //! No container starts on a volume that is being filled, or that a crash left partially filled.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::exports::ExportSource;
-use super::snapshot_store::DeploymentRepositories;
 use async_trait::async_trait;
 use futures::future::join_all;
 use jaco_core::cluster::queries::volume_grants::is_granted;
@@ -33,10 +30,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::bind_copies::NodeBinds;
-use super::exports::SnapshotExport;
+use super::exports::{ExportSource, SnapshotExport};
 use super::pauses::Pauses;
 use super::repositories::NodeRepositories;
 use super::single_job::{self, PeekedArchive};
+use super::snapshot_store::DeploymentRepositories;
 use super::unnamed_volumes::NodeUnnamedVolumes;
 use super::volume_presence::VolumePresence;
 use crate::config::Config;

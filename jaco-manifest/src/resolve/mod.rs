@@ -34,6 +34,18 @@ mod unread_variables;
 mod use_log;
 mod variables;
 
+use binds::BindOverrides;
+use build_keys::BuildReader;
+pub use build_keys::{BuildExtras, ServiceBuild, is_secret_id};
+pub use builds::{ASSUMED_IMAGE, Build, Builds};
+use inherited::EnvironmentFiles;
+use loader::Loader;
+use overlay::{BaseDeployment, MergedJaco};
+use reading::ProjectReader;
+use recording::RecordingFiles;
+use secret_commands::CommandSecret;
+use variables::{FILES, FileVariables};
+
 pub(crate) use self::variables::is_built_in;
 use super::assemble::assemble;
 use super::bounds::{MAX_EXPANDED, MAX_MANIFEST, MAX_MERGED_FILES};
@@ -41,6 +53,7 @@ use super::bundle::Bundle;
 use super::classify::{self, KeyUse};
 use super::document::Document;
 use super::findings::Findings;
+pub use super::inputs::Source;
 use super::inputs::{RequiredInputs, ValueCommand};
 use super::position::FileId;
 use super::read::{Path, View};
@@ -53,20 +66,6 @@ use crate::project_files::{COMPOSE_NAMES, ProjectFiles};
 use crate::values::error::{Error, ErrorCode, Report};
 use crate::values::id::{DeploymentName, PREVIEW_ENVIRONMENT};
 use crate::values::notice::FileNotice;
-use binds::BindOverrides;
-use build_keys::BuildReader;
-use inherited::EnvironmentFiles;
-use loader::Loader;
-use overlay::{BaseDeployment, MergedJaco};
-use reading::ProjectReader;
-use recording::RecordingFiles;
-use secret_commands::CommandSecret;
-use variables::{FILES, FileVariables};
-
-pub use super::inputs::Source;
-pub use build_keys::{BuildExtras, ServiceBuild, is_secret_id};
-pub use builds::ASSUMED_IMAGE;
-pub use builds::{Build, Builds};
 
 /// The kind that `jaco init` writes for a bind of a build context.
 const BUILD_CONTEXT_KIND: &str =

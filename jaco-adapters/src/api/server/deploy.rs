@@ -38,8 +38,7 @@ use jaco_core::use_cases::receipt::{
     self, CertificateImported, CertificateOrdering, CertificateRemoved, DeploymentDeleting,
     RunStarted,
 };
-use jaco_core::use_cases::way_back;
-use jaco_core::use_cases::{PlanQuery, UseCases};
+use jaco_core::use_cases::{PlanQuery, UseCases, way_back};
 use jaco_upgrade::read_bundle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

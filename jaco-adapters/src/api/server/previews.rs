@@ -1,6 +1,5 @@
 //! The `Preview` service. `Deploy.Apply` creates a preview, and `Deploy.Delete` closes it.
 
-use super::volumes::choice;
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::deployments::view::previews::{self, PreviewList};
@@ -9,6 +8,7 @@ use jaco_upgrade::read_bundle;
 use tonic::{Request, async_trait};
 
 use super::permits::MANIFEST_PERMITS;
+use super::volumes::choice;
 use super::{Api, backlog, non_empty, refuse};
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::preview_server::Preview;

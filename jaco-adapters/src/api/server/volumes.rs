@@ -24,8 +24,7 @@ use jaco_core::volumes::view::volume_copies::{self, CopyStatus, StoreReceipt};
 use jaco_core::volumes::{Wanted, transfers};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
-use tonic::{Request, Response, Streaming, async_trait};
+use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::archives::Messages;
 use super::cluster::destination;

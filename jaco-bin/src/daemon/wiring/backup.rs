@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use jaco_adapters::backup::repositories::RepositoryDirectory;
 use jaco_adapters::backup::s3::ObjectStore;
-
 use jaco_adapters::backup::{self, Backup};
 use jaco_adapters::blobs::ContentStore;
 use jaco_adapters::raft::{self, Voter};
@@ -13,7 +12,6 @@ use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::backup::destination::{Bucket, Destination, SECRET_KEY};
 use jaco_core::cluster::backup::{BackupMeta, RESTORE_TERM_OFFSET};
 use jaco_core::error::Error;
-
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_copies::RepositoryFiles;
 use jaco_core::ports::{BlobStore, Sealer};

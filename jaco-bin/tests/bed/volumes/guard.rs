@@ -1,11 +1,10 @@
 //! Leases, pauses and standby copies while the daemon, the engine or the disk of a node fails.
 
-use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::thread;
 use std::time::{Duration, SystemTime};
+use std::{fs, thread};
 
 use anyhow::ensure;
 use jaco_testkit::bed::{Bed, Host, SOON, poll_ok, poll_until};

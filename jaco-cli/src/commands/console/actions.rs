@@ -1,6 +1,5 @@
 //! Changes that the console can make after the user confirms them, and their plans.
 
-use crate::commands::rollback;
 use jaco_client::{Client, messages};
 use jaco_core::deployments::way_back::plan::RollbackPlan;
 use jaco_core::error::{Error, ErrorCode};
@@ -11,6 +10,7 @@ use serde_json::Value;
 use super::page::{self, BrowserBody};
 use crate::Failure;
 use crate::commands::preview::named;
+use crate::commands::rollback;
 use crate::connection::with_retries;
 use crate::printer::sorted;
 

@@ -7,8 +7,7 @@ use std::time::Duration;
 use crate::cluster::audit::{Event, EventType};
 use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
-use crate::error::Error;
-use crate::error::ErrorCode;
+use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity};
 use crate::manifest::values::image_reference::built_for;
 

@@ -1,12 +1,10 @@
 //! Compares the migrations of a release with [those of the data](crate::cluster::migrations).
 
-use crate::cluster::deployment::Deployment;
-use crate::cluster::deployment::RevisionCause;
+use crate::cluster::deployment::{Deployment, RevisionCause};
 use crate::cluster::migrations::{MigrationMark, MigrationMarks, MigrationVersion};
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, ServiceName};
-use crate::manifest::spec::DeploymentSpec;
-use crate::manifest::spec::ServiceKind;
+use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 
 impl ClusterState {
     /// Returns the marks that a snapshot of a volume carries if it begins now.

@@ -16,17 +16,17 @@ mod project;
 
 mod variables;
 
+pub use files::check_unedited;
+pub(crate) use loss::accept;
+pub use loss::{ForeignSign, Loss, LostPlace, check_accepted};
+pub use project::{check_generated_settings, check_new_project, check_project_name};
+
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
 use crate::error::Error;
 use crate::ingress::login_servers;
 use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
-
-pub use files::check_unedited;
-pub(crate) use loss::accept;
-pub use loss::{ForeignSign, Loss, LostPlace, check_accepted};
-pub use project::{check_generated_settings, check_new_project, check_project_name};
 
 /// Removes the accepted losses from a bundle, so that no later change inherits them, and returns
 /// what it loses.

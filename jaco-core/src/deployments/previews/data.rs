@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::engine::{LocalVolume, VolumeCheck};
-use crate::cluster::volume_copies::TransferStage;
-use crate::cluster::volume_copies::{CopyKind, Transfer, VolumeSnapshot};
+use crate::cluster::volume_copies::{CopyKind, Transfer, TransferStage, VolumeSnapshot};
 use crate::cluster::{self, ClusterState};
 use crate::error::Error;
-use crate::id::DeploymentKind;
-use crate::id::DeploymentName;
+use crate::id::{DeploymentKind, DeploymentName};
 use crate::manifest::data_volumes::split_unnamed;
 use crate::manifest::extras::PreviewPolicy;
 use crate::manifest::spec::{DeploymentSpec, MountSource, VolumeSpec};

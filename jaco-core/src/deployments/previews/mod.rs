@@ -24,6 +24,10 @@ mod routes;
 
 use std::time::Duration;
 
+pub use data::{is_orphan, scrub_sources, scrubs};
+pub(crate) use opened_backup::OpenedBackup;
+pub use refresh::plan_refresh;
+
 use crate::access::Rights;
 use crate::cluster::command::ApplyOrigin;
 use crate::cluster::previews::{PreviewOpening, PreviewRecord};
@@ -34,10 +38,6 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, FileKind};
 use crate::notice::Notice;
 use crate::time::Timestamp;
-
-pub use data::{is_orphan, scrub_sources, scrubs};
-pub(crate) use opened_backup::OpenedBackup;
-pub use refresh::plan_refresh;
 
 /// The interval at which previews are checked for their end.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(5);

@@ -12,16 +12,16 @@ mod shared_names;
 mod size;
 mod variables;
 
+pub use deployments::{MAX_CLUSTER_PORTS, check_inputs, check_revision};
+pub use open_routes::keep_open_routes;
+pub use size::MAX_REVISION_BYTES;
+
 use crate::access::entry::{EntryCaller, EntryRequirement, need};
 use crate::cluster::command::Command;
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
 use crate::volumes::rules::migrations;
-
-pub use deployments::{MAX_CLUSTER_PORTS, check_inputs, check_revision};
-pub use open_routes::keep_open_routes;
-pub use size::MAX_REVISION_BYTES;
 
 /// Checks a command. A missing deployment or replica is left for its handler to report.
 pub(crate) fn check(

@@ -12,6 +12,9 @@ pub(crate) mod holds;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub(crate) use commit::{ResolvedCommit, resolve};
+pub use files::{CommitContext, CommitFiles, TreeEntry, reject_lfs_pointer};
+
 use crate::access::Caller;
 use crate::cluster::commit_log::{CommitLog, CommitNews, CommitReport, CommitStage, LoggedCommit};
 use crate::cluster::registry_logins::{RegistryCredentials, RegistryFault};
@@ -23,9 +26,6 @@ use crate::manifest::Bundle;
 use crate::manifest::annotations::SourceCommit;
 use crate::notice::Notice;
 use crate::time::Timestamp;
-
-pub(crate) use commit::{ResolvedCommit, resolve};
-pub use files::{CommitContext, CommitFiles, TreeEntry, reject_lfs_pointer};
 
 /// The interval at which the leader looks for polls that are due.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -22,7 +22,6 @@ use crate::images::PinnedImage;
 use crate::manifest::annotations::SourceCommit;
 pub use crate::manifest::kept::KeptValue;
 use crate::manifest::managed_volumes::of_service;
-use crate::manifest::openings::Opening;
 use crate::manifest::spec::DeploymentSpec;
 use crate::notice::Notice;
 use crate::status::variables::outdated_notice;
@@ -52,9 +51,6 @@ pub struct RollbackPlan {
     pub kept: Vec<KeptValue>,
     /// The current values that go back, because the request asks for the old ones.
     pub reverted: Vec<KeptValue>,
-    /// A route that would lose its login, or admit more addresses.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub weakened_route: Option<String>,
     pub notices: Vec<Notice>,
 }
 
@@ -122,7 +118,6 @@ pub fn describe(state: &ClusterState, order: &RollbackOrder) -> Result<RollbackP
             .collect(),
         kept: Vec::new(),
         reverted: Vec::new(),
-        weakened_route: None,
         notices: Vec::new(),
     };
 
@@ -220,9 +215,6 @@ fn add_release(
 ) {
     let spec = &release.files.spec;
     let has_data = !plan.volumes.is_empty();
-
-    let weakened = running.spec().restricted_since(spec).next();
-    plan.weakened_route = weakened.map(|route| Opening::Route(route).to_string());
 
     if let RevisionCause::Rollback(to) = release.cause {
         let target = &running.revisions[&to];

@@ -2,15 +2,12 @@
 
 use super::model::{ConditionKind, DeploymentCondition, ServingState, Severity};
 use super::{blockers, certificates};
-use crate::cluster::deployment::Deployment;
-use crate::cluster::deployment::Phase;
-use crate::cluster::deployment::ReplicaState;
+use crate::cluster::deployment::{Deployment, Phase, ReplicaState};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::queries::stranded::runs_behind_slow_engine;
 use crate::cluster::releases::ReleaseEntry;
 use crate::cluster::state::ClusterState;
-use crate::id::NodeName;
-use crate::id::{DeploymentKind, ServiceName};
+use crate::id::{DeploymentKind, NodeName, ServiceName};
 use crate::ingress::login_servers;
 use crate::ingress::view::failing_routes;
 use crate::manifest::spec::{Placement, ServiceKind};

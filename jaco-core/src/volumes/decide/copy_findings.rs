@@ -7,13 +7,11 @@ use super::instances::{Transition, change_history, replan, transition};
 use super::transfers::forget_users;
 use super::{losses, names};
 use crate::access::decide::events::record;
-
 use crate::cluster::audit::EventType;
 use crate::cluster::queries::generations::is_forgotten;
 use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::BackupFailure;
-use crate::cluster::volume_copies::{CopyFinding, CopyKind};
+use crate::cluster::volume_copies::{BackupFailure, CopyFinding, CopyKind};
 use crate::cluster::volumes::{InstanceState, VolumeId, VolumeLoss};
 use crate::error::Error;
 use crate::id::Identity;

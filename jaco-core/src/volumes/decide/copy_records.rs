@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use crate::backoff::Backoff;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::BackupFailure;
-use crate::cluster::volume_copies::{CopyRecord, TransferKind};
+use crate::cluster::volume_copies::{BackupFailure, CopyRecord, TransferKind};
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::DeploymentName;
 use crate::time::Timestamp;

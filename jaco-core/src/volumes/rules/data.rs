@@ -5,14 +5,13 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::queries::host_data;
 use crate::cluster::queries::lost_volumes::display_key;
 use crate::cluster::state::ClusterState;
-use crate::volumes::ownership::{not_owned, unrecorded_on_nodes};
-
 use crate::error::Error;
 use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
 use crate::placement::volume_group::VolumeGroup;
 use crate::placement::{excluded, static_rejection};
 use crate::shell::Suggestion;
+use crate::volumes::ownership::{not_owned, unrecorded_on_nodes};
 
 pub(crate) fn check_revision(state: &ClusterState, spec: &DeploymentSpec) -> Result<(), Error> {
     let current = state

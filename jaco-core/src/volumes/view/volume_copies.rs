@@ -11,16 +11,14 @@ use crate::cluster::copy_delays::CopyPurpose;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::queries::lost_volumes;
-use crate::cluster::queries::unprotected::left_out;
-use crate::cluster::queries::unprotected::{UnprotectedData, unprotected};
+use crate::cluster::queries::unprotected::{UnprotectedData, left_out, unprotected};
 use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{
     Arrival, CopyKind, CopyRecord, SnapshotStore, TransferKind, TransferStage, VolumeSnapshot,
 };
 use crate::cluster::volumes::InstanceState;
-use crate::id::ServiceName;
-use crate::id::{DeploymentName, NodeName, ReplicaId};
+use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::notice::Notice;
 use crate::placement::volume_group::VolumeGroup;
 use crate::shell::Suggestion;

@@ -15,8 +15,7 @@ use jaco_core::node::containers::unnamed_volumes::UnnamedVolumes;
 use jaco_core::node::containers::workloads::Workloads;
 use jaco_core::node::containers::{desired, request};
 use jaco_core::ports::container_runtime::ContainerRequest;
-use jaco_testkit::builders::revert;
-use jaco_testkit::builders::{Cluster, try_command};
+use jaco_testkit::builders::{Cluster, revert, try_command};
 
 use crate::support::{JACO, Project, shop, updates};
 

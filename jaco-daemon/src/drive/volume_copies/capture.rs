@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use jaco_core::cluster::volume_copies::SnapshotIds;
-use jaco_core::cluster::volume_copies::VolumeSnapshot;
+use jaco_core::cluster::volume_copies::{SnapshotIds, VolumeSnapshot};
 use jaco_core::ports::volume_copies::VolumeWorker;
-use jaco_core::ports::volume_worker::SnapshotLabel;
-use jaco_core::ports::volume_worker::{JobOutcome, WorkerJob};
+use jaco_core::ports::volume_worker::{JobOutcome, SnapshotLabel, WorkerJob};
 use jaco_core::volumes::snapshots::{Retention, origin};
 use jaco_core::volumes::tasks::{CopyTask, CopyWork};
 

@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use jaco_core::cluster::volume_copies::Transfer;
-use jaco_core::cluster::volume_copies::{SnapshotIds, TransferStage};
+use jaco_core::cluster::volume_copies::{SnapshotIds, Transfer, TransferStage};
 use jaco_core::deployments::previews;
 use jaco_core::id::DeploymentName;
 use jaco_core::manifest::spec::VolumeSpec;

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use super::capture::snapshot_ids;
 use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyFinding, CopyKind, SnapshotIds, Transfer, TransferKind, TransferStage,
 };
@@ -20,7 +19,7 @@ use jaco_core::volumes::presence::mark_created;
 use jaco_core::volumes::restores::newer_standby;
 use jaco_core::volumes::tasks::CopyTask;
 
-use super::capture::Writers;
+use super::capture::{Writers, snapshot_ids};
 use super::copier::Copier;
 use super::scrub::ScratchVolumes;
 use super::work::{CopyResult, volume_ids};

@@ -1,6 +1,5 @@
 //! The everyday work of an operator, and the few repairs that the documentation leaves to one.
 
-use crate::builders::revert;
 use jaco_core::cluster::deployment::{Deployment, ReplicaState};
 use jaco_core::cluster::rollout::RolloutStatus;
 use jaco_core::cluster::update_action::UpdateAction;
@@ -13,6 +12,7 @@ use jaco_core::manifest::spec::ServiceKind;
 use jaco_core::status::overview::{DeploymentStatus, status};
 
 use super::client::Operator;
+use crate::builders::revert;
 use crate::sim::manifests::{self, CRASHING_IMAGE, TENANT, UNPULLABLE_IMAGE};
 
 impl Operator {

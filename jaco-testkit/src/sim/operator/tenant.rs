@@ -1,6 +1,5 @@
 //! A user with a token for one deployment, who names what belongs to others.
 
-use crate::builders::revert;
 use jaco_core::access::{Rights, Role};
 use jaco_core::cluster::Command;
 use jaco_core::error::Error;
@@ -11,6 +10,7 @@ use tokio::time::sleep;
 
 use super::client::{Operator, RETRY_AFTER};
 use super::volumes::data_volume;
+use crate::builders::revert;
 use crate::sim::manifests::{self, FOREIGN_VOLUME, TENANT, WEB_DOMAIN};
 
 impl Operator {

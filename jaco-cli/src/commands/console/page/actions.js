@@ -2,7 +2,7 @@
 
 import { ask } from "./dialog.js";
 import { h } from "./dom.js";
-import { ago, bytes, clock, prose } from "./format.js";
+import { prose } from "./format.js";
 import { hasCondition, pageOf } from "./model.js";
 import { cautions, commitPlan, plan, steps } from "./plans.js";
 

@@ -1,11 +1,10 @@
 //! The project's folder: the first file of the database, and the files with passwords.
 
-use super::files::PASSWORD_FILE;
 use jaco_core::manifest::inputs::ProjectInputs;
 use jaco_core::manifest::is_same_path;
 use jaco_core::ports::{FileError, ListedFile, ProjectFiles};
 
-use super::files::PROJECT_PATH;
+use super::files::{PASSWORD_FILE, PROJECT_PATH};
 use crate::sim::manifests::VOLUME_FILE;
 
 const PASSWORD_PREFIX: &str = "password";

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::folder::rotations_of;
 use clap::ValueEnum;
 use jaco_core::ports::container_runtime::{ContainerRequest, HealthStatus};
 use tokio::time::sleep;
 
 use super::clients;
 use super::files::DATA_PATH;
+use super::folder::rotations_of;
 use super::state::{self, AppState, LiveContainer, StoryApp, number_in};
 use crate::sim::manifests::SimContainer;
 use crate::sim::story::script::words::{AppRole, DEPLOYMENT, ProjectFeature, Quality};

@@ -10,14 +10,12 @@ use jaco_core::cluster::incidents::ReceiverKind;
 use jaco_core::cluster::sources::{GitSource, SourceAction};
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::variables::VariableChange;
-use jaco_core::cluster::way_back::RollbackScope;
-use jaco_core::cluster::way_back::{RollbackOrder, RollbackTarget};
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope, RollbackTarget};
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::id::ServiceName;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::status::overview::status;
-use jaco_core::use_cases::{SameThread, UseCases, sources, variables};
-use jaco_core::use_cases::{releases, way_back};
+use jaco_core::use_cases::{SameThread, UseCases, releases, sources, variables, way_back};
 use jaco_core::volumes::transfers;
 
 use super::session::{StepResult, UserSession, shop, token_hash};

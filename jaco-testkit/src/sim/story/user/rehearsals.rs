@@ -1,17 +1,15 @@
 //! Plays the steps of `jaco plan --rehearse`.
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::way_back::RollbackOrder;
-use jaco_core::cluster::way_back::RollbackScope;
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
 use jaco_core::deployments::rollouts::report as rollout;
 use jaco_core::deployments::rollouts::report::StepRow;
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::id::{DeploymentName, REHEARSAL_PREFIX};
 use jaco_core::manifest::Bundle;
 use jaco_core::manifest::inputs::ProjectInputs;
-use jaco_core::use_cases::UseCases;
 use jaco_core::use_cases::rehearsal::{RehearsalCopy, rehearse};
-use jaco_core::use_cases::way_back;
+use jaco_core::use_cases::{UseCases, way_back};
 
 use super::session::{StepFailure, StepResult, UserSession, shop};
 use crate::sim::story::transcript::StepExit;

@@ -3,8 +3,7 @@
 use jaco_core::access::Role;
 use jaco_core::cluster::backup::destination::Destination;
 use jaco_core::cluster::volume_copies::CopyStep;
-use jaco_core::cluster::way_back::RollbackOrder;
-use jaco_core::cluster::way_back::RollbackScope;
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::deployments::rollouts::report as rollout;
 use jaco_core::error::Error;
