@@ -107,7 +107,8 @@ pub(crate) async fn restore(
     context.printer.note(&format!(
         "1. Keep the former members and their containers shut down: {}\n2. Start JACO on this \
          host: systemctl enable --now jaco.socket jaco\n3. Restore volumes (jaco backup restore), \
-         then add hosts (jaco node issue-join-token)\n4. Resume any git sources (jaco source resume)",
+         then add hosts (jaco node issue-join-token)\n4. Resume any git sources \
+         (jaco source resume)",
         names.join(", ")
     ));
     context.printer.note(&if tokens.is_empty() {

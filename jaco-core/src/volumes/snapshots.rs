@@ -234,8 +234,8 @@ impl SavedDeployment {
         Some(spec)
     }
 
-    /// Returns the versions of the migrations of `spec`. An unknown one gets the time of the backup,
-    /// so that it does not count as later than those of the releases that have followed.
+    /// Returns the versions of the migrations of `spec`. An unknown one gets the time of the
+    /// backup, so that it does not count as later than those of the releases that have followed.
     pub fn migrations(
         &self,
         state: &ClusterState,

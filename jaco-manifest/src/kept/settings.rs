@@ -14,8 +14,8 @@ use crate::values::id::ServiceName;
 use crate::values::image_reference::repository_with_registry;
 
 impl DeploymentSpec {
-    /// Returns the services that may have taken the place of one of `old`: the one with its name, or
-    /// else the new ones that have its image or a route. There are none if it was only removed.
+    /// Returns the services that may have taken the place of one of `old`: the one with its name,
+    /// or else the new ones that have its image or a route. There are none if it was only removed.
     pub fn heirs_of(&self, old: &Self, name: &ServiceName) -> Vec<&ServiceName> {
         if let Some((own, _)) = self.services.get_key_value(name) {
             return vec![own];
