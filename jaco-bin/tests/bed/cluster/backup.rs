@@ -1,7 +1,6 @@
 //! Backs up a cluster during writes and restores it on a new host.
 
 use std::fs;
-use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
