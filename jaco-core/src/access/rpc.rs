@@ -224,7 +224,12 @@ pub const RPCS: &[Rpc] = &[
     rpc("Logs/Stream", READ, true, "logs"),
     rpc("Preview/List", READ, true, "preview list"),
     rpc("Preview/Rehearse", DEPLOY, true, "plan --rehearse"),
-    rpc("Preview/OpenBackup", DEPLOY, true, "exec --at, cp --at"),
+    rpc(
+        "Preview/OpenBackup",
+        DEPLOY,
+        true,
+        "exec --at 1h, cp --at 1h",
+    ),
     rpc("Commits/List", READ, true, "source commits"),
     rpc("Commits/Output", DEPLOY, true, "source logs"),
     rpc("Commits/Plan", DEPLOY, true, "source plan"),
