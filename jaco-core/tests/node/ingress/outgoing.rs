@@ -179,13 +179,26 @@ fn failed_update_never_reopens_what_it_closed() {
         shop::observe(&mut cluster, &replica, ReplicaState::Failed);
         cluster.schedule();
 
-        let is_rolled_back = cluster.state.deployments["shop"].is_rolled_back();
-        assert_eq!(is_rolled_back, closed.is_empty(), "{old:?} {new:?}");
-        if !is_rolled_back {
+        let deployment = &cluster.state.deployments["shop"];
+
+        // The old release has no route for the path that is left, so it cannot be confined to it.
+        if new.0 == [api] {
             let WaitOutcome::Stuck(reason) = updates::outcome(&cluster) else {
                 panic!("{old:?} {new:?}");
             };
             assert!(reason.contains(&format!("open {closed} again")), "{reason}");
+            continue;
         }
+        assert!(deployment.is_rolled_back(), "{old:?} {new:?}");
+
+        let spec = |revision: u64| &deployment.revisions[&revision].spec;
+        let open_in = |revision| {
+            spec(2)
+                .closed_since(spec(revision))
+                .map(|opening| opening.to_string())
+                .unwrap_or_default()
+        };
+        assert_eq!(open_in(1), closed, "{old:?} {new:?}");
+        assert_eq!(open_in(3), "", "{old:?} {new:?}");
     }
 }
