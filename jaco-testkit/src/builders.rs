@@ -404,7 +404,7 @@ pub fn init() -> Command {
     Command::ClusterInit(Box::new(init))
 }
 
-/// Returns the command of `jaco rollback`, with `--to` if a revision is given.
+/// Returns the command of `jaco rollback`, with an optional `--to`.
 pub fn revert(deployment: DeploymentName, to: Option<u64>) -> Command {
     Command::go_back(RollbackOrder::new(deployment, RollbackScope::Revision, to))
 }

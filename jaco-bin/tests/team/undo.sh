@@ -161,6 +161,6 @@ migration_after_a_restore() {
 
     jaco backup restore shop
     prints '^one$' inside 'cat /data/schema'
-    jaco rollback
+    jaco rollback --to 2
     prints '^one.two$' inside 'cat /data/schema'
 }

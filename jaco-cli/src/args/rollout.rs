@@ -29,7 +29,7 @@ pub(crate) struct RollbackArgs {
     /// Also take the old secrets, variables, access rules, backup settings and database images
     #[arg(long)]
     pub(crate) old_values: bool,
-    /// Let this service leave its data behind; the error lists the names
+    /// Let this service leave its data behind, or get its old password; the error lists the names
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) accept_loss: Vec<String>,
     /// Do not ask for confirmation on a terminal

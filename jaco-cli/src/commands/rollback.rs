@@ -72,6 +72,7 @@ pub(super) async fn restore(context: &Context, args: RestoreBackupArgs) -> Resul
         no_save: args.risks.no_save,
         overwrite: args.risks.overwrite,
         old_values: args.old_values,
+        accept_loss: args.accept_loss,
         into: args.into.unwrap_or_default(),
         if_plan: String::new(),
     };

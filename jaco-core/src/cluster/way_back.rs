@@ -48,7 +48,7 @@ pub struct RollbackTerms {
     /// If true, the old secrets, variables, access rules and backup settings come back too.
     pub takes_old_values: bool,
     pub options: RestoreOptions,
-    /// The services that may leave their data behind.
+    /// The services whose losses are accepted.
     pub accepted: BTreeSet<String>,
     /// The revision that must be current.
     pub if_revision: Option<u64>,

@@ -55,7 +55,9 @@ pub fn progress(state: &ClusterState, deployment: &Deployment) -> Vec<ServicePro
             current: 0,
             leaving: 0,
             failed: 0,
-            data_per_replica: spec.has_data_per_replica(service),
+            // The unnamed volumes of other services are usually caches.
+            data_per_replica: spec.has_data_per_replica(service)
+                || service.container.is_database() && !spec.shares_volumes(service),
         };
         for replica in deployment.replicas_of(name) {
             if is_stranded(state, deployment, replica) {

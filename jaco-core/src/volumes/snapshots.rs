@@ -154,6 +154,16 @@ pub fn revision_of_data(deployment: &Deployment) -> &Revision {
         .filter(|data| !data.is_restore && data.open_stage().is_some())
         .and_then(|data| deployment.revisions.get(&data.base));
 
+    // A restore must not promote a canary. The old version serves on the same data.
+    let is_on_trial = deployment.release().upgraded.is_empty()
+        && deployment
+            .spec()
+            .services
+            .keys()
+            .any(|name| deployment.canary_share(name).is_some());
+    let healthy = deployment.ran_whole.filter(|_| is_on_trial);
+    let base = base.or_else(|| deployment.revisions.get(&healthy?));
+
     // Within one release, the current revision has the newer secrets.
     base.filter(|base| deployment.release_of(base.number).release != deployment.release().release)
         .unwrap_or(deployment.revision())

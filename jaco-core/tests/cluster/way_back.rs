@@ -282,3 +282,26 @@ fn removed_service_keeps_its_stop_and_gets_the_new_key() {
     assert_eq!(mailer.replicas, 0);
     assert_eq!(mailer.container.environment["MAIL_KEY"], "rotated");
 }
+
+#[test]
+fn narrowed_route_stays_narrow() {
+    let mut cluster = shop::running(ROUTE, "services: {web: {image: a}}");
+    let narrowed = ROUTE.replace("service", "path: /api, service");
+    shop::apply(&mut cluster, &narrowed, "services: {web: {image: b}}").unwrap();
+    run(&mut cluster);
+
+    cluster.must(Command::go_back(rollback()));
+    let paths = spec(&cluster).routes.iter().map(|route| &route.path);
+    assert_eq!(Vec::from_iter(paths), ["/api"]);
+}
+
+#[test]
+fn rollback_after_a_restore_needs_a_revision() {
+    let mut cluster = updated();
+    cluster.must(Command::go_back(restore(&cluster)));
+    run(&mut cluster);
+
+    let refused = cluster.apply(Command::go_back(rollback())).unwrap_err();
+    assert!(refused.message.contains("from a backup"), "{refused}");
+    cluster.must(shop::rollback(RollbackScope::Revision, Some(2)));
+}

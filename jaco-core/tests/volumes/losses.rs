@@ -8,6 +8,8 @@ use jaco_core::cluster::command::Step;
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, CopyKind};
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, VolumeLoss};
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
+use jaco_core::deployments::losses;
 use jaco_core::id::NodeName;
 use jaco_core::members::recover;
 use jaco_core::node::containers::{data, desired};
@@ -620,4 +622,34 @@ fn removal_of_an_old_copy_does_not_accept_a_loss() {
     converge(&mut cluster, |_| {});
     assert!(replicas(&cluster, "db").is_empty());
     assert!(cluster.state.loss(&"shop".into(), VOLUME).is_some());
+}
+
+#[test]
+fn lost_volume_is_not_left_behind_or_replaced_silently() {
+    let (mut cluster, node) = with_store("", COMPOSE);
+    remove_node(&mut cluster, &node);
+
+    let renamed = shop::command(
+        "",
+        &COMPOSE
+            .replace("db:/", "new:/")
+            .replace("{db: {}}", "{new: {}}"),
+    );
+    let Command::Apply { bundle, spec, .. } = &renamed else {
+        unreachable!()
+    };
+    assert_eq!(
+        losses::find(&cluster.state, bundle, spec)[0].subject(),
+        "db"
+    );
+
+    cluster.must(renamed);
+    cluster.schedule();
+    cluster.obey();
+    let mut order = RollbackOrder::new("shop".into(), RollbackScope::Revision, Some(1));
+    order.terms.accepted.insert("db".to_owned());
+    cluster.must(Command::go_back(order));
+
+    converge(&mut cluster, |_| {});
+    assert!(replicas(&cluster, "db").iter().all(|db| db.revision == 2));
 }

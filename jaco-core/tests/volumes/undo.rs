@@ -569,3 +569,28 @@ fn hotfix_skips_the_snapshot_even_of_a_waiting_revision() {
         assert!(undo(&mut cluster, 1).is_err());
     }
 }
+
+#[test]
+fn old_password_of_a_database_must_be_accepted() {
+    let compose =
+        COMPOSE.replace("'db:1'", "postgres, secrets: [key]") + "secrets: {key: {external: true}}";
+    let mut cluster = Cluster::of(3);
+    set_store(&mut cluster);
+    shop::set_secret(&mut cluster, "leaked");
+    update(&mut cluster, SETTINGS, &compose, 1);
+    end_hook(&mut cluster, Completed);
+
+    update(&mut cluster, SETTINGS, &compose, 2);
+    back_up(&mut cluster, "update", u64::MAX);
+    end_hook(&mut cluster, Completed);
+    shop::set_secret(&mut cluster, "rotated");
+    run(&mut cluster);
+
+    let refused = undo(&mut cluster, 1).unwrap_err();
+    assert_eq!(refused.details["accept_loss"], "db");
+    assert!(transfer(&cluster).is_none());
+
+    let mut order = RollbackOrder::new("shop".into(), RollbackScope::Data, Some(1));
+    order.terms.accepted.insert("db".to_owned());
+    cluster.must(Command::go_back(order));
+}

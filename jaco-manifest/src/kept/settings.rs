@@ -15,7 +15,7 @@ use crate::values::image_reference::repository_with_registry;
 
 impl DeploymentSpec {
     /// Returns the services that may have taken the place of one of `old`: the one with its name,
-    /// or else the new ones that have its image or a route. There are none if it was only removed.
+    /// or else new services with its image or a route. A service that was only removed has none.
     pub fn heirs_of(&self, old: &Self, name: &ServiceName) -> Vec<&ServiceName> {
         if let Some((own, _)) = self.services.get_key_value(name) {
             return vec![own];
@@ -50,7 +50,7 @@ impl DeploymentSpec {
             policies,
             default_policy,
             previews,
-            // These go back.
+            // These fields go back with the code.
             name: _,
             acme_email: _,
             networks: _,
@@ -118,7 +118,7 @@ fn keep_service(
     kept: &mut BTreeSet<KeptValue>,
 ) {
     let ServiceSpec {
-        // These move forward.
+        // These fields only move forward.
         ports,
         host_ports,
         backup_timeouts,
@@ -200,13 +200,24 @@ fn protected_routes(
         routes.push(route);
     }
 
-    // `running` may protect a path, such as `/admin`, that had no route of its own.
+    // `running` may protect a path such as `/admin`, or serve only that part of a route.
     for current in &running.routes {
+        let is_remainder = |parent: &RouteSpec| {
+            running
+                .route_for(parent.domain.as_str(), &parent.path)
+                .is_none()
+                && running
+                    .heirs_of(old, &parent.service)
+                    .contains(&&current.service)
+        };
+
         let Some(parent) = old
             .route_for(current.domain.as_str(), &current.path)
             .filter(|parent| parent.rules.redirect.is_none() && !has_same_address(parent, current))
             .and_then(|parent| routes.iter().find(|own| has_same_address(own, parent)))
-            .filter(|parent| !current.rules.admits_clients_of(&parent.rules))
+            .filter(|parent| {
+                is_remainder(parent) || !current.rules.admits_clients_of(&parent.rules)
+            })
         else {
             continue;
         };
@@ -259,7 +270,9 @@ fn successors<'a>(
     let moved = running.routes.iter().filter(|current| {
         has_moved
             && heirs.contains(&&current.service)
-            && old.routes.iter().all(|own| !has_same_address(own, current))
+            && old
+                .route_for(current.domain.as_str(), &current.path)
+                .is_none_or(|own| !has_same_address(own, current) && !has_same_address(own, route))
     });
 
     let mut all = Vec::from_iter(selected.into_iter().chain(moved));
@@ -274,10 +287,10 @@ fn keep_route(
 ) -> Result<(), Error> {
     let address = Opening::Route(route).to_string();
     let RouteSpec {
-        // These move forward.
+        // These fields only move forward.
         tls,
         rules,
-        // These go back.
+        // These fields go back with the code.
         domain: _,
         service: _,
         port: _,
@@ -310,7 +323,7 @@ fn keep_rules(rules: &mut RouteRules, current: &RouteRules) {
     let is_restricted = !current.admits_clients_of(rules);
 
     let RouteRules {
-        // These move forward.
+        // These fields only move forward.
         allow,
         deny,
         basic_auth,
@@ -320,7 +333,7 @@ fn keep_rules(rules: &mut RouteRules, current: &RouteRules) {
         rate_limit,
         maintenance_allow,
         cors,
-        // These go back.
+        // These fields go back with the code.
         redirect: _,
         request_headers: _,
         response_headers: _,

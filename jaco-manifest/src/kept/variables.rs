@@ -26,7 +26,7 @@ use crate::yaml::{Value, YamlNode};
 struct ReleaseVariables<'a> {
     facts: &'a BundleFacts,
     document: YamlNode,
-    /// The value of each interpolated variable, or `None` for one that was unset.
+    /// The value of each interpolated variable, or `None` if it was unset.
     values: BTreeMap<String, Option<String>>,
 }
 
@@ -131,7 +131,7 @@ fn replaced_entries(
 }
 
 /// Returns the entries of a renamed or removed service that have changed in its env files. Those
-/// files now belong to a new service, or to one that had the same values.
+/// files now belong to a new service, or to a service that had the same values.
 fn inherited_entries(
     service: &str,
     before: &ReleaseVariables<'_>,

@@ -65,6 +65,7 @@ fn restore_request(request: proto::SnapshotRequest) -> Result<RestoreRequest, Er
     let mut restore = RestoreRequest::new(wanted, choice);
     restore.into = non_empty(request.into);
     restore.terms.takes_old_values = request.old_values;
+    restore.terms.accepted.extend(request.accept_loss);
     restore.terms.options.skips_save = request.no_save;
     restore.terms.options.overwrites = request.overwrite;
     restore.terms.if_plan = Some(request.if_plan).filter(|id| !id.is_empty());

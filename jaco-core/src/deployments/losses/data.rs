@@ -68,7 +68,12 @@ impl ServiceChange<'_> {
     /// Returns the volumes that the service no longer finds at their paths. Those of a removed
     /// service are kept if any other mounts them, as after a rename.
     fn left_volumes(&self) -> Vec<Loss> {
-        let exists = |volume: &str| self.state.holders(&self.spec.name, volume).next().is_some();
+        let name = &self.spec.name;
+        // A lost volume may have a backup or a standby copy.
+        let exists = |volume: &str| {
+            self.state.holders(name, volume).next().is_some()
+                || self.state.loss(name, volume).is_some()
+        };
         let is_left = |&(mount, volume): &(&Mount, &str)| {
             let Some(new) = self.new else {
                 let services = self.spec.services.values();

@@ -77,6 +77,8 @@ pub enum Loss {
         domain: String,
         owner: DeploymentName,
     },
+    /// A database gets data from before its secrets or variables have changed.
+    OldPassword { service: ServiceName },
     /// A variable no longer has a value, so it is empty or takes its default.
     Variable { name: String },
     /// The file of a secret, or the variable of a secret or config, becomes empty.
@@ -119,6 +121,7 @@ impl Loss {
             | Self::Profile { service, .. }
             | Self::UnmountedFiles { service, .. }
             | Self::Networks { service }
+            | Self::OldPassword { service }
             | Self::Ports { service } => service.to_string(),
             Self::OpenPort { port, .. }
             | Self::UnprotectedPort { port, .. }
@@ -190,6 +193,11 @@ impl Loss {
                 them under the service's `disposable` in jaco.yaml"
                 .into(),
             Self::OutdatedMount { .. } => "give that folder an absolute path".into(),
+            Self::OldPassword { .. } => {
+                "afterwards, set the new password in the database with `jaco \
+                                         exec`"
+                    .into()
+            }
             Self::LoginServer { .. } => "name another server in `forward_auth`".into(),
             Self::Variable { name } => format!(
                 "set it in its env file or with `jaco env set`, or write `{name}=` in that file"
@@ -297,6 +305,11 @@ impl fmt::Display for Loss {
             Self::LoginServer { domain, owner } => {
                 write!(f, "deployment {owner} becomes the login server at {domain}")
             }
+            Self::OldPassword { service } => write!(
+                f,
+                "{service} has new secrets or variables, and its older data may accept only the \
+                 old password"
+            ),
             Self::Variable { name } => write!(f, "the variable {name:.200} loses its value"),
             Self::StoredVariable { name } => {
                 write!(f, "a file or a default replaces the stored {name:.200}")

@@ -93,7 +93,7 @@ pub(super) fn transfers(
     restores(state, parent, spec, &snapshots)
 }
 
-/// Plans the restores of the parent's snapshots, which are given by the volumes of `spec`.
+/// Plans the restores of the parent's snapshots, which are listed by the volumes of `spec`.
 pub(super) fn restores(
     state: &ClusterState,
     parent: &DeploymentSpec,

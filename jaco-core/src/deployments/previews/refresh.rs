@@ -1,4 +1,4 @@
-//! Plans `jaco backup restore --into`, which gives another deployment the data that a preview gets.
+//! Plans `jaco backup restore --into`, which fills another deployment with the data of a preview.
 //!
 //! The transfer has one more stage than a restore. In `Sending`, the target's node scrubs the
 //! backup in scratch volumes, and stores the result as a snapshot of the target. The target thus

@@ -54,6 +54,10 @@ pub(crate) fn begin(
         record.data = update_data::begin(state, deployment, previous, &record.hooks)?;
         add_rollouts(state, deployment, &record);
     } else {
+        // Volumes outlive a deletion, and a restore may have taken a migration from them.
+        let mut owners = pending_owners(&record.hooks);
+        owners.retain(|owner| deployment.has_lost_migration(owner));
+        record.followers = deployment.spec().followers(&owners);
         record.data = update_data::begin_after_deletion(state, deployment, &record.hooks);
     }
 
@@ -130,13 +134,11 @@ fn is_interrupted(deployment: &Deployment, name: &ServiceName) -> bool {
     (revision.is_update() || matches!(revision.cause, RevisionCause::NewFile { .. }))
         && deployment.rollouts.contains_key(name)
         && deployment.previous_version(name).is_some()
-        && deployment
-            .replicas_of(name)
-            .any(|replica| deployment.is_up_to_date(replica))
+        && deployment.spec().services[name].replicas > 0
 }
 
-/// Returns true if an update adds a service, or starts a new version of one that was stopped or
-/// whose replicas a move or a restore has taken down.
+/// Returns true if an update adds a service, or starts a new version while the old one is stopped
+/// or a move or a restore has taken it down.
 fn starts_new_version(deployment: &Deployment, name: &ServiceName) -> bool {
     let mut replicas = deployment.replicas_of(name);
     let is_down = replicas.all(|replica| replica.phase != Phase::Active);
@@ -193,6 +195,15 @@ pub(crate) fn record_doubts(
     Ok(Outcome::Done)
 }
 
+/// Returns the services with a step of `pre_start` that has not passed.
+fn pending_owners(hooks: &[HookRun]) -> BTreeSet<ServiceName> {
+    hooks
+        .iter()
+        .filter(|run| run.kind == HookKind::PreStart && !run.has_passed())
+        .map(|run| run.service.clone())
+        .collect()
+}
+
 /// Returns the changed services that wait for the `pre_start` of others with their image.
 fn followers(
     deployment: &Deployment,
@@ -200,11 +211,7 @@ fn followers(
     hooks: &[HookRun],
 ) -> BTreeSet<ServiceName> {
     let spec = deployment.spec();
-    let owners: BTreeSet<ServiceName> = hooks
-        .iter()
-        .filter(|run| run.kind == HookKind::PreStart && !run.has_passed())
-        .map(|run| run.service.clone())
-        .collect();
+    let owners = pending_owners(hooks);
     let waiting = &previous.update().followers;
 
     let mut followers = spec.followers(&owners);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::plan;
+use super::rotations::{old_passwords, rotated_services};
 use super::target::{ResolvedRollback, RestoredRelease, resolve};
 use crate::access::Role;
 use crate::access::entry::EntryCaller;
@@ -16,10 +17,11 @@ use crate::cluster::volume_copies::Transfer;
 use crate::cluster::way_back::RollbackOrder;
 use crate::deployments::decide::deploy::{self, audit_privileged, create_revision, live};
 use crate::deployments::decide::{deleted, files, releases, source_drift, variables};
-use crate::deployments::losses::{check_accepted, of_rollback};
+use crate::deployments::losses::{Loss, check_accepted, of_rollback};
 use crate::deployments::rules;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::manifest::bundle::AcceptedLosses;
+use crate::volumes::decide::records::retire_replica;
 use crate::volumes::decide::{compose_origin, hooks, transfers, update_data};
 
 pub(crate) fn run(
@@ -71,25 +73,34 @@ fn check(
         return Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "deploy"));
     }
 
-    let Some(RestoredRelease { files, .. }) = &resolved.release else {
-        return Ok(());
+    if let Some(RestoredRelease { files, .. }) = &resolved.release {
+        // The cluster may have changed since that release: hosts removed, ports and domains taken.
+        rules::check_revision(state, &files.spec, &caller.rights)?;
+        deploy::check(state, &files.spec, caller)?;
+        deploy::may_use_files(state, caller, &files.spec)?;
+    }
+
+    let accepted = AcceptedLosses {
+        subjects: order.terms.accepted.clone(),
+        data: false,
+    };
+    check_accepted(&accepted, &losses(state, order, resolved))
+}
+
+fn losses(state: &ClusterState, order: &RollbackOrder, resolved: &ResolvedRollback) -> Vec<Loss> {
+    let name = &order.deployment;
+    let Some(running) = live(state, name).ok().filter(|_| name.is_ordinary()) else {
+        return Vec::new();
     };
 
-    // The cluster may have changed since that release: hosts removed, ports and domains taken.
-    rules::check_revision(state, &files.spec, &caller.rights)?;
-    deploy::check(state, &files.spec, caller)?;
-    deploy::may_use_files(state, caller, &files.spec)?;
-
-    match live(state, name) {
-        Ok(running) if name.is_ordinary() && resolved.transfers.is_empty() => {
-            let accepted = AcceptedLosses {
-                subjects: order.terms.accepted.clone(),
-                data: false,
-            };
-            let losses = of_rollback(state, running, &files.bundle, &files.spec);
-            check_accepted(&accepted, &losses)
+    match &resolved.release {
+        Some(RestoredRelease { files, .. }) if resolved.transfers.is_empty() => {
+            of_rollback(state, running, &files.bundle, &files.spec)
         }
-        _ => Ok(()),
+        _ => {
+            let rotated = rotated_services(state, running, order, resolved).unwrap_or_default();
+            old_passwords(running, &resolved.transfers, rotated)
+        }
     }
 }
 
@@ -161,6 +172,18 @@ fn await_data(
     unfinished: DataStage,
 ) {
     let name = &previous.name;
+    // A replica that still waits for its turn would start the version that is being undone.
+    let deployment = Arc::clone(&state.deployments[name]);
+    for replica in deployment.replicas.values() {
+        if !replica.is_started()
+            && !replica.service.is_one_off()
+            && !deployment.is_up_to_date(replica)
+            && replica.observed.container_id.is_none()
+        {
+            retire_replica(state, replica);
+        }
+    }
+
     source_drift::after_data_rollback(state, name);
     if state.deployments[name].revision().cause == RevisionCause::Restore {
         releases::hold_updates(state, name, true);

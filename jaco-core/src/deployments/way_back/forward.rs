@@ -134,8 +134,7 @@ impl RestoredFiles {
         Ok(())
     }
 
-    /// Replaces the spec by one that is bound to the cluster's files, and records the secrets that
-    /// have got a newer version.
+    /// Takes the spec as it is bound to the cluster's files, and records its rotated secrets.
     pub(super) fn take_bound(&mut self, bound: Arc<DeploymentSpec>) {
         let before = secret_versions(&self.spec);
         let rotated = secret_versions(&bound)

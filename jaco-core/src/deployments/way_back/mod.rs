@@ -4,7 +4,8 @@
 //! | module | subject |
 //! |---|---|
 //! | `target` | resolves an order into a release and the transfers of its data |
-//! | `forward` | gives that release the current protection |
+//! | `forward` | adds the current protection to that release |
+//! | `rotations` | finds the secrets that are newer than that data |
 //! | `plan` | describes the result, under an ID that changes with it |
 //! | `decide` | checks and commits it |
 //! | `reverts` | the automatic return, which pauses the rollout where an order is refused |
@@ -29,4 +30,5 @@ pub(crate) mod decide;
 mod forward;
 pub mod plan;
 pub(crate) mod reverts;
+mod rotations;
 pub(crate) mod target;

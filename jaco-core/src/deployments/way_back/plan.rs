@@ -3,11 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::forward::RestoredFiles;
+use super::rotations::rotated_services;
 use super::target::{ResolvedRollback, RestoredRelease, resolve};
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, RevisionCause};
-use crate::cluster::files::bind_secrets;
 use crate::cluster::queries::expected_revision;
 use crate::cluster::queries::kept_data::keeps_data;
 use crate::cluster::queries::lost_volumes::is_missing;
@@ -26,7 +25,6 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::notice::Notice;
 use crate::status::variables::outdated_notice;
 use crate::time::Timestamp;
-use crate::volumes::undo;
 
 /// The output of `jaco rollback --dry-run` and `jaco backup restore --dry-run`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -121,17 +119,10 @@ pub fn describe(state: &ClusterState, order: &RollbackOrder) -> Result<RollbackP
         notices: Vec::new(),
     };
 
-    let data_at = plan
-        .volumes
-        .iter()
-        .filter(|swap| swap.origin.is_none())
-        .filter_map(|swap| swap.data_at)
-        .min();
-    if let Some((running, at)) = running.zip(data_at)
-        && !order.terms.takes_old_values
-    {
-        plan.notices
-            .extend(newer_secrets(state, running, order, at));
+    let rotated = running.and_then(|running| rotated_services(state, running, order, &resolved));
+    if let Some(rotated) = rotated.filter(|rotated| !rotated.is_empty()) {
+        let services = Vec::from_iter(rotated.iter().map(ServiceName::as_str)).join(", ");
+        plan.notices.push(Notice::NewerSecrets { services });
     }
 
     let Some(release) = &resolved.release else {
@@ -269,38 +260,6 @@ fn choice_notice(deployment: &Deployment, release: u64, has_data: bool) -> Optio
             .filter(|previous| *previous > release)?;
         Some(Notice::ReleaseSkipped { skipped })
     }
-}
-
-/// Returns a warning if services have secrets or variables that are newer than data from `at`.
-fn newer_secrets(
-    state: &ClusterState,
-    running: &Deployment,
-    order: &RollbackOrder,
-    at: Timestamp,
-) -> Option<Notice> {
-    let revisions = || running.revisions.values();
-    let written_by = match order.target {
-        // The snapshot before an update is taken after the update's revision was created.
-        RollbackTarget::Revision { to, .. } => running
-            .revisions
-            .get(&to.or_else(|| Some(undo::target(running, None).ok()?.base))?),
-        _ => revisions()
-            .rfind(|revision| revision.at <= at)
-            .or_else(|| revisions().next()),
-    };
-    let (bundle, saved) = match order.saved_release() {
-        Some(saved) => (&saved.bundle, &saved.spec),
-        None => written_by.map(|revision| (&revision.bundle, &revision.spec))?,
-    };
-
-    let mut files = RestoredFiles::new(bundle, saved);
-    files.protect(running, at).ok()?;
-    let renewed = bind_secrets(&state.files, &files.spec);
-    let services = renewed.services.keys();
-    let changed = services.filter(|name| renewed.changes_service(saved, name));
-    let services = Vec::from_iter(changed.map(ServiceName::as_str)).join(", ");
-
-    (!services.is_empty()).then_some(Notice::NewerSecrets { services })
 }
 
 fn unsaved_volumes(spec: &DeploymentSpec, restored: &[VolumeSwap]) -> Vec<Notice> {

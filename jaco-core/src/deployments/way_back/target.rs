@@ -92,6 +92,16 @@ pub(crate) fn previous_release(state: &ClusterState, name: &DeploymentName) -> R
 }
 
 fn first_served(deployment: &Deployment, releases: [Option<u64>; 2]) -> Result<u64, Error> {
+    let first = deployment.revisions.get(&deployment.release().release);
+    if first.is_some_and(|first| first.cause == RevisionCause::Restore) {
+        let message = format!(
+            "the release of \"{0}\" is from a backup, and has replaced a newer one; --to selects \
+             any revision of `jaco history {0}`",
+            deployment.name
+        );
+        return Err(no_previous_revision(deployment, message));
+    }
+
     let served = deployment.served_releases();
     let mut releases = releases.into_iter();
 

@@ -5,8 +5,7 @@ use jaco_core::ingress::{RouteTable, table};
 use jaco_core::manifest::spec::Protocol;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::shop;
-use crate::support::updates::{self, WaitOutcome};
+use crate::support::{shop, updates};
 
 /// The routes and the published ports of `web`.
 type Openings<'a> = (&'a [&'a str], &'a str);
@@ -181,14 +180,6 @@ fn failed_update_never_reopens_what_it_closed() {
 
         let deployment = &cluster.state.deployments["shop"];
 
-        // The old release has no route for the path that is left, so it cannot be confined to it.
-        if new.0 == [api] {
-            let WaitOutcome::Stuck(reason) = updates::outcome(&cluster) else {
-                panic!("{old:?} {new:?}");
-            };
-            assert!(reason.contains(&format!("open {closed} again")), "{reason}");
-            continue;
-        }
         assert!(deployment.is_rolled_back(), "{old:?} {new:?}");
 
         let spec = |revision: u64| &deployment.revisions[&revision].spec;

@@ -17,7 +17,7 @@ use super::copier::Copier;
 use super::work::CopyResult;
 use crate::services::copy_error::CopyError;
 
-/// Scratch volumes, by the Docker name of the volume that each stands in for.
+/// Scratch volumes, by the Docker name of the volume that each is a copy of.
 pub(super) type ScratchVolumes = BTreeMap<String, VolumeSpec>;
 
 impl Copier {
@@ -101,7 +101,7 @@ impl Copier {
 
         let mut session = self.session(task, &mounts, self.in_store(task)?).await?;
         self.pin_repositories(&mut session).await?;
-        // The result is no backup of the target, so only its ID may select it.
+        // The result is not a backup of the target, so only its ID may select it.
         session.is_replaced = true;
         let stored = session.capture_verified().await?;
 

@@ -65,6 +65,8 @@ impl AppFiles<'_> {
         }
         if self.has(Variables) {
             jaco["environment"] = json!(["cluster"]);
+        } else if self.has(LocalPasswords) {
+            jaco["environment"] = json!([".env"]);
         }
         if self.has(Backup) {
             jaco["backup"] =

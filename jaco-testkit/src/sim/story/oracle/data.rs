@@ -81,15 +81,20 @@ fn is_chosen_failover(story: &Transcript, row: usize, _: &RowWrite) -> bool {
 fn is_undetectable_old_disk(story: &Transcript, row: usize, previous: &RowWrite) -> bool {
     let write = &story.writes[row];
 
-    write.found.last_row.is_some()
-        && story.steps_before(write.at).any(|step| {
-            matches!(step.action(), UserAction::Host(HostEvent::OldDisk(_)))
-                && step.began >= previous.at
-                && !step
-                    .before
-                    .hosts_off
-                    .is_disjoint(&step.before.standby_hosts)
-        })
+    let Some(kept) = write.found.last_row else {
+        return false;
+    };
+    let lacked_standby = |step: &StepRecord| {
+        step.began >= story.writes[kept].at
+            && !step
+                .before
+                .hosts_off
+                .is_disjoint(&step.before.standby_hosts)
+    };
+
+    story.happened(previous.at..write.at, |action| {
+        matches!(action, UserAction::Host(HostEvent::OldDisk(_)))
+    }) && story.steps_before(write.at).any(lacked_standby)
 }
 
 fn previous_write(story: &Transcript, row: usize) -> Option<&RowWrite> {
@@ -185,9 +190,10 @@ fn old_migration_stays_out(story: &Transcript, run: &ProcessRecord) -> Objection
     let schema = run.found?.schema;
     given(run.role == AppRole::Migrate && Some(schema) > run.release_number())?;
 
-    // A person who deploys old files asks for their migration too. A new secret retries it.
+    // A person who deploys old files asks for their migration too. A new secret or a start
+    // retries it.
     let is_retry = story.happened(run.began.saturating_sub(seconds(3))..run.began, |action| {
-        matches!(action, UserAction::SetSecret(_))
+        matches!(action, UserAction::SetSecret(_) | UserAction::Start(_))
     });
     let is_requested = story.steps_before(run.began).any(|step| {
         let deploys = step.action().is_apply() || step.action().deploys_branch();

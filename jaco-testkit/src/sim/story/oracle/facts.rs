@@ -351,7 +351,11 @@ impl Transcript {
             matches!(action, UserAction::Edit(edit) if !matches!(edit, FileEdit::Release(_)))
         });
 
-        is_edited.is_some() && !self.happened(rollback.after.site.at..at, UserAction::is_apply)
+        (is_edited.is_some()
+            || self
+                .last(at, |action| action == UserAction::RestoreDeployment)
+                .is_some())
+            && !self.happened(rollback.after.site.at..at, UserAction::is_apply)
     }
 
     /// Returns the size that a person has chosen, if a commit leaves that of the files as it was.

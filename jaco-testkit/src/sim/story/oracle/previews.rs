@@ -54,6 +54,10 @@ fn preview_lasts_until_its_end(story: &Transcript, settled: &StepRecord) -> Obje
         .steps_before(settled.ended)
         .find(|step| step.began > up.began && ends_preview(step.action()))
         .map_or(expiry, |step| step.began.min(expiry));
+
+    // A new restriction of production also ends the previews that have no login.
+    let restrictions = [&up.before, survey].map(|survey| survey.site.restrictions);
+    given(story.has(ProjectFeature::Login) || restrictions[0] == restrictions[1])?;
     let Some(since_end) = settled.ended.checked_sub(end) else {
         return expect(
             survey.preview.is_routed || !up.has_succeeded(),

@@ -91,7 +91,12 @@ fn abort_goes_back(story: &Transcript, change: &StepRecord, settled: &StepRecord
 fn was_interrupted(story: &Transcript, release: Option<u32>, at: Duration) -> bool {
     story
         .steps_before(at)
-        .filter(|step| story.requested_release(step) > release)
+        .filter(|step| {
+            let requested = story.requested_release(step);
+            requested > release
+                || requested == release
+                    && release.is_some_and(|it| step.before.site.has_release(it))
+        })
         .any(|step| step.before.is_changing())
 }
 
@@ -261,6 +266,19 @@ fn rollback_is_available(story: &Transcript, step: &StepRecord) -> Objection {
 fn undo_gives_usable_data(story: &Transcript, step: &StepRecord) -> Objection {
     given(
         step.action() == UserAction::RollbackData && step.has_succeeded() && story.ran_alone(step),
+    )?;
+
+    // A person may have restored a backup that was half migrated.
+    let restored = story.last(step.began, |action| {
+        matches!(
+            action,
+            UserAction::RestoreVolume | UserAction::RestoreDeployment
+        )
+    });
+    given(
+        restored
+            .and_then(|restore| story.data(restore.ended)?.half_migrated)
+            .is_none(),
     )?;
 
     // Only a database that runs shows its data.

@@ -96,7 +96,7 @@ impl ProjectFeature {
             Self::ExternalVolume => has(Self::HostPath),
             Self::SharedVolume => {
                 // Without a backup, an image that writes to the data is not updated unattended.
-                let may_update = has(Self::Backup) && !has(Self::NoStore);
+                let may_update = has(Self::OnUpdate);
                 has(Self::Database)
                     && has(Self::Worker)
                     && !has_path

@@ -12,13 +12,14 @@ use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope, RollbackTarget};
 use jaco_core::deployments::view::changes::AppliedRevision;
+use jaco_core::deployments::view::deployment;
 use jaco_core::id::ServiceName;
 use jaco_core::manifest::spec::FileKind;
 use jaco_core::status::overview::status;
 use jaco_core::use_cases::{SameThread, UseCases, releases, sources, variables, way_back};
 use jaco_core::volumes::transfers;
 
-use super::session::{StepResult, UserSession, shop, token_hash};
+use super::session::{StepFailure, StepResult, UserSession, shop, token_hash};
 use crate::sample_image::SampleImage;
 use crate::sim::operator::pushes::send_layers;
 use crate::sim::story::app::state::number_in;
@@ -26,6 +27,7 @@ use crate::sim::story::script::action::UserAction;
 use crate::sim::story::script::words::{
     AppRole, DEPLOYMENT, PREVIEW, ProjectFeature, StorySecret, StoryToken, TOKEN_SECONDS,
 };
+use crate::sim::story::transcript::StepExit;
 
 impl UserSession<'_> {
     pub(super) async fn run(&mut self) -> StepResult {
@@ -139,6 +141,13 @@ impl UserSession<'_> {
     }
 
     async fn scale(&self, service: ServiceName, count: u32) -> StepResult<AppliedRevision> {
+        // In a script, `jaco scale` refuses to split data without `--yes`.
+        let detail = deployment::detail(&*self.read().await?, &shop(), false, &BTreeMap::new())?;
+        let row = detail.services.iter().find(|row| row.service == service);
+        if row.is_some_and(|row| row.data_per_replica && count as usize > row.wanted.max(1)) {
+            return Err(StepFailure::new(StepExit::Refused, "pass --yes"));
+        }
+
         self.call(move |api, caller| async move {
             api.scale(&caller, &shop(), vec![(service, count)]).await
         })

@@ -1,0 +1,86 @@
+//! Finds the secrets and variables that are newer than the data of a restore.
+//!
+//! A database keeps its password in its files. Restored data therefore accepts the old password
+//! again, and turns away the clients that have the new one.
+
+use std::sync::Arc;
+
+use super::forward::RestoredFiles;
+use super::target::ResolvedRollback;
+use crate::cluster::ClusterState;
+use crate::cluster::deployment::{Deployment, RevisionCause};
+use crate::cluster::files::bind_secrets;
+use crate::cluster::volume_copies::Transfer;
+use crate::cluster::way_back::RollbackOrder;
+use crate::deployments::losses::Loss;
+use crate::id::ServiceName;
+use crate::manifest::managed_volumes::of_service;
+
+/// Returns the services whose secrets or variables have changed since the restored data.
+pub(super) fn rotated_services(
+    state: &ClusterState,
+    running: &Deployment,
+    order: &RollbackOrder,
+    resolved: &ResolvedRollback,
+) -> Option<Vec<ServiceName>> {
+    let cause = resolved.release.as_ref().map(|release| &release.cause);
+    let own = resolved
+        .transfers
+        .iter()
+        .filter(|transfer| transfer.origin.is_none());
+    let at = own.filter_map(|transfer| transfer.data_at).min()?;
+
+    let revisions = || running.revisions.values();
+    let written_by = match cause {
+        // The snapshot before an update is taken after the update's revision was created.
+        Some(RevisionCause::Rollback(to)) => running.revisions.get(to),
+        _ => revisions()
+            .rfind(|revision| revision.at <= at)
+            .or_else(|| revisions().next()),
+    };
+    let (bundle, saved) = match order.saved_release() {
+        Some(saved) => (&saved.bundle, &saved.spec),
+        None => written_by.map(|revision| (&revision.bundle, &revision.spec))?,
+    };
+
+    let renewed = match &resolved.release {
+        Some(release) => Arc::clone(&release.files.spec),
+        None => {
+            let mut files = RestoredFiles::new(bundle, saved);
+            files.protect(running, at).ok()?;
+            bind_secrets(&state.files, &files.spec)
+        }
+    };
+
+    let services = renewed.services.keys();
+    Some(
+        services
+            .filter(|name| renewed.changes_service(saved, name))
+            .cloned()
+            .collect(),
+    )
+}
+
+/// Returns a loss for each of these services that is a database, and gets older data.
+pub(super) fn old_passwords(
+    running: &Deployment,
+    transfers: &[Transfer],
+    rotated: Vec<ServiceName>,
+) -> Vec<Loss> {
+    let spec = running.spec();
+    let is_restored = |volume: &str| {
+        transfers
+            .iter()
+            .any(|transfer| transfer.snapshots.contains_key(volume))
+    };
+
+    rotated
+        .into_iter()
+        .filter(|name| {
+            spec.services.get(name).is_some_and(|service| {
+                service.container.is_database() && of_service(spec, service).any(is_restored)
+            })
+        })
+        .map(|service| Loss::OldPassword { service })
+        .collect()
+}
