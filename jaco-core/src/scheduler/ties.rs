@@ -6,7 +6,6 @@ use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::lineage::LineageRecord;
 use crate::cluster::queries::host_data;
 use crate::cluster::state::ClusterState;
-
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceKind, ServiceSpec};
 use crate::placement::excluded;
 
@@ -42,8 +41,8 @@ pub(super) fn may_leave(
     !has_volume && !has_host_data
 }
 
-/// Returns true if the new version of a replica mounts volumes that only other nodes have, and no
-/// data of this node. A replacement in place would get empty ones.
+/// Returns true if the new version of a replica mounts volumes that only other nodes have or
+/// had, and no data of this node. A replacement in place would get empty ones.
 pub(super) fn has_data_elsewhere(
     state: &ClusterState,
     spec: &DeploymentSpec,
@@ -54,9 +53,10 @@ pub(super) fn has_data_elsewhere(
         return false;
     }
 
+    let lost_with = |volume| Some(state.loss(&spec.name, volume)?.0);
     let holders: Vec<_> = spec
         .local_volumes(service)
-        .flat_map(|volume| state.holders(&spec.name, volume))
+        .flat_map(|volume| state.holders(&spec.name, volume).chain(lost_with(volume)))
         .collect();
 
     !holders.is_empty()

@@ -162,7 +162,9 @@ pub fn revision_of_data(deployment: &Deployment) -> &Revision {
             .keys()
             .any(|name| deployment.canary_share(name).is_some());
     let healthy = deployment.ran_whole.filter(|_| is_on_trial);
-    let base = base.or_else(|| deployment.revisions.get(&healthy?));
+    let base = healthy
+        .and_then(|healthy| deployment.revisions.get(&healthy))
+        .or(base);
 
     // Within one release, the current revision has the newer secrets.
     base.filter(|base| deployment.release_of(base.number).release != deployment.release().release)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::snapshots::Retention;
-use super::standby::is_repairable;
+use super::standby::{accepts_writes, is_repairable};
 use crate::access::host_rights::check_shared_network;
 use crate::cluster::ClusterState;
 use crate::cluster::copy_delays::CopyPurpose;
@@ -128,7 +128,14 @@ impl CopyTask {
                 now.stage != transfer.stage || now.snapshots != transfer.snapshots
             }),
             CopyWork::Backup(_) | CopyWork::Test { .. } if !self.has_backups(state) => true,
-            CopyWork::Replicate { to, .. } if state.is_lost(to) => true,
+            CopyWork::Replicate { to, .. }
+                if state.is_lost(to)
+                    || !self
+                        .names()
+                        .all(|name| accepts_writes(state, to, &self.deployment, name)) =>
+            {
+                true
+            }
             _ => names.any(|name| copies.transfer(&self.deployment, name).is_some()),
         }
     }
@@ -496,8 +503,11 @@ fn backup(
                 || record.is_some_and(|record| record.requested > record.answered)
         })
         .collect();
-    // No version may work with the data from the middle of a migration.
-    if !due.is_empty() && !deployment.running_migrations(state).is_empty() {
+    // No version may work with the data from the middle of a migration. An update also waits for
+    // a step on a lost node, so its snapshot must include what that step does.
+    let is_awaited = deployment.update().open_data_stage().is_some()
+        && deployment.running_steps().next().is_some();
+    if !due.is_empty() && (is_awaited || !deployment.running_migrations(state).is_empty()) {
         return None;
     }
 

@@ -54,10 +54,10 @@ pub(crate) fn begin(
         record.data = update_data::begin(state, deployment, previous, &record.hooks)?;
         add_rollouts(state, deployment, &record);
     } else {
-        // Volumes outlive a deletion, and a restore may have taken a migration from them.
-        let mut owners = pending_owners(&record.hooks);
-        owners.retain(|owner| deployment.has_lost_migration(owner));
-        record.followers = deployment.spec().followers(&owners);
+        // Data outlives a deletion, and may lack the migrations of this release.
+        if !deployment.migrated.external.is_empty() {
+            record.followers = deployment.spec().followers(&pending_owners(&record.hooks));
+        }
         record.data = update_data::begin_after_deletion(state, deployment, &record.hooks);
     }
 

@@ -342,7 +342,7 @@ impl Transcript {
     }
 
     /// Returns true if a person may have gone back to other files, which holds image updates until
-    /// the next apply.
+    /// the next apply that succeeds.
     pub(super) fn may_hold_updates(&self, at: Duration) -> bool {
         let Some(rollback) = self.last(at, UserAction::goes_back) else {
             return false;
@@ -355,7 +355,11 @@ impl Transcript {
             || self
                 .last(at, |action| action == UserAction::RestoreDeployment)
                 .is_some())
-            && !self.happened(rollback.after.site.at..at, UserAction::is_apply)
+            && !self.steps_before(at).any(|step| {
+                step.ended >= rollback.after.site.at
+                    && step.action().is_apply()
+                    && step.files.works()
+            })
     }
 
     /// Returns the size that a person has chosen, if a commit leaves that of the files as it was.
