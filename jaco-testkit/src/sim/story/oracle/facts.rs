@@ -348,7 +348,8 @@ impl Transcript {
             return false;
         };
         let is_edited = self.last(rollback.began, |action| {
-            matches!(action, UserAction::Edit(edit) if !matches!(edit, FileEdit::Release(_)))
+            action == UserAction::SetVariable
+                || matches!(action, UserAction::Edit(edit) if !matches!(edit, FileEdit::Release(_)))
         });
 
         (is_edited.is_some()

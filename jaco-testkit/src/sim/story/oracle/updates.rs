@@ -130,6 +130,11 @@ fn canary_keeps_old_version(story: &Transcript, settled: &StepRecord) -> Objecti
                 .is_none(),
     )?;
 
+    // During a restore, there is no old version next to which a canary could serve.
+    given(!story.steps_before(settled.ended).any(|step| {
+        story.requested_release(step) == Some(release) && step.before.site.answers.is_empty()
+    }))?;
+
     expect(
         story.happened(written..settled.ended, |action| {
             action == UserAction::Promote
