@@ -151,6 +151,34 @@ open_backup() {
     prints '^later$' inside 'cat /data/index.html'
 }
 
+# A refresh replaces all volumes or none, and no password unasked.
+refresh() {
+    local box="image: '$REGISTRY/sleep:1', stop_signal: SIGKILL"
+    local rows=/var/lib/postgresql/rows
+    set_store
+    cat >compose.yaml <<END
+volumes: {db: {}, files: {}}
+services:
+  db: {$box, volumes: ['db:/var/lib/postgresql'], environment: {PASSWORD: production}}
+  web: {$box, volumes: ['files:/files']}
+END
+    echo 'deployment: shop' >jaco.yaml
+    guide previews yaml 1 >>jaco.yaml
+    echo "  data: {db: {scrub: none}, files: {scrub_from: /copy, scrub: 'sleep 15; false'}}" >>jaco.yaml
+    jaco apply jaco.yaml
+    jaco exec shop/db -- sh -c "echo production >$rows"
+    jaco backup create shop
+
+    sed -i s/production/staging/ compose.yaml
+    echo 'deployment: staging' >staging.yaml
+    jaco apply staging.yaml
+    jaco exec staging/db -- sh -c "echo staging >$rows"
+
+    fails 'accept-loss db' jaco backup restore shop --into staging
+    fails scrub jaco backup restore shop --into staging --accept-loss db
+    prints '^staging$' jaco exec staging/db -- cat $rows
+}
+
 # The release of a backup is older than the one that it replaces, also for its migrations.
 migration_after_a_restore() {
     write_shop

@@ -73,7 +73,7 @@ pub(crate) struct RestoreBackupArgs {
     /// For a deployment: also take its old secrets, variables, access rules and backup settings
     #[arg(long)]
     pub(crate) old_values: bool,
-    /// Let this database get its old password back; the error lists the names
+    /// Let this database get the password of the backup; the error lists the names
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) accept_loss: Vec<String>,
     /// Show the plan, and change nothing

@@ -390,6 +390,12 @@ impl SnapshotStore {
 }
 
 impl Transfer {
+    /// Returns true if both fill one deployment from the backups of another.
+    pub(crate) fn is_of_same_refresh(&self, other: &Self) -> bool {
+        self.origin.is_some()
+            && (&self.origin, &self.deployment) == (&other.origin, &other.deployment)
+    }
+
     /// Returns the Docker names of the volumes.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.volumes.values().map(|it| it.engine_name.as_str())

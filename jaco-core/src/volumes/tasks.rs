@@ -259,6 +259,7 @@ fn stages<'a>(
         transfer.actor() == Some(node)
             && may_retry(transfer.failure.as_ref(), now)
             && transfer.awaited_work(state).is_none()
+            && !awaits_scrub(state, transfer)
             && (transfer.stage != TransferStage::Stopping || have_stopped(state, transfer, node))
     });
 
@@ -270,6 +271,16 @@ fn stages<'a>(
             transfer: Box::new(transfer.clone()),
         },
     })
+}
+
+/// Returns true while another volume of the same refresh is scrubbed, which may still fail.
+fn awaits_scrub(state: &ClusterState, transfer: &Transfer) -> bool {
+    let mut transfers = state.volume_copies.transfers.values();
+
+    transfer.stage != TransferStage::Sending
+        && transfers.any(|other| {
+            other.stage == TransferStage::Sending && other.is_of_same_refresh(transfer)
+        })
 }
 
 /// Returns true if the containers that a transfer stops are gone. Active replicas were placed

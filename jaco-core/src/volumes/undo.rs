@@ -36,12 +36,23 @@ pub(crate) fn target(deployment: &Deployment, wanted: Option<u64>) -> Result<Dat
 
     let message = match &choices[..] {
         [only] => return Ok(only.data.clone()),
-        [newest, .., first] => format!(
-            "revision {} failed or was rolled back, and may have changed the data before the \
-             newest snapshot; pass `--to {}` for the data from before that revision, or \
-             `--to {}` for the newest; `jaco rollout status {name}` lists all",
-            first.data.revision, first.data.base, newest.data.base
-        ),
+        [newest, between @ .., first] => {
+            let others = between
+                .iter()
+                .rev()
+                .map(|point| {
+                    let DataStage { base, revision, .. } = point.data;
+                    format!("`--to {base}` for that from before revision {revision}, ")
+                })
+                .collect::<Vec<_>>()
+                .concat();
+            format!(
+                "revision {} failed or was rolled back, and may have changed the data before the \
+                 newest snapshot; pass `--to {}` for the data from before that revision, \
+                 {others}or `--to {}` for the newest; `jaco rollout status {name}` lists all",
+                first.data.revision, first.data.base, newest.data.base
+            )
+        }
         [] if saved.is_empty() => format!(
             "no update of {name} has saved its data, as `backup.on_update` does; \
              `jaco backup list {name}` lists the other backups"

@@ -305,3 +305,21 @@ fn rollback_after_a_restore_needs_a_revision() {
     assert!(refused.message.contains("from a backup"), "{refused}");
     cluster.must(shop::rollback(RollbackScope::Revision, Some(2)));
 }
+
+#[test]
+fn rollback_skips_a_release_that_only_protects() {
+    let mut cluster = Cluster::of(3);
+    for (tag, routes, value) in [
+        ("1", ROUTE, "leaked"),
+        ("2", ROUTE, "leaked"),
+        ("2", RESTRICTED, "rotated"),
+    ] {
+        apply(&mut cluster, tag, routes, value, "[]");
+        run(&mut cluster);
+    }
+
+    let named = cluster.apply(shop::rollback(RollbackScope::Revision, Some(2)));
+    assert!(named.unwrap_err().message.contains("--old-values"));
+    cluster.must(Command::go_back(rollback()));
+    assert_old_code_is_protected(&mut cluster);
+}

@@ -112,3 +112,8 @@ fn backup_opens_next_to_production() {
 fn rollback_after_a_restore_migrates_again() {
     Team::form(bed("remigrate", 1)).run("undo", "migration_after_a_restore");
 }
+
+#[test]
+fn failed_refresh_replaces_no_volume() {
+    Team::form(bed("refresh", 1)).run("undo", "refresh");
+}

@@ -77,7 +77,7 @@ pub enum Loss {
         domain: String,
         owner: DeploymentName,
     },
-    /// A database gets data from before its secrets or variables have changed.
+    /// A database gets data that was written with other secrets or variables.
     OldPassword { service: ServiceName },
     /// A variable no longer has a value, so it is empty or takes its default.
     Variable { name: String },
@@ -194,9 +194,7 @@ impl Loss {
                 .into(),
             Self::OutdatedMount { .. } => "give that folder an absolute path".into(),
             Self::OldPassword { .. } => {
-                "afterwards, set the new password in the database with `jaco \
-                                         exec`"
-                    .into()
+                "afterwards, set that password in the database with `jaco exec`".into()
             }
             Self::LoginServer { .. } => "name another server in `forward_auth`".into(),
             Self::Variable { name } => format!(
@@ -307,8 +305,8 @@ impl fmt::Display for Loss {
             }
             Self::OldPassword { service } => write!(
                 f,
-                "{service} has new secrets or variables, and its older data may accept only the \
-                 old password"
+                "the data for {service} was written with other secrets or variables, and may not \
+                 accept its current password"
             ),
             Self::Variable { name } => write!(f, "the variable {name:.200} loses its value"),
             Self::StoredVariable { name } => {

@@ -2,7 +2,7 @@
 //!
 //! The transfer has one more stage than a restore. In `Sending`, the target's node scrubs the
 //! backup in scratch volumes, and stores the result as a snapshot of the target. The target thus
-//! never has the original data, and keeps its own if the scrub fails.
+//! never has the original data, and keeps all of its own if one scrub fails.
 
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::plan;
-use super::rotations::{old_passwords, rotated_services};
+use super::rotations::{foreign_services, old_passwords, rotated_services};
 use super::target::{ResolvedRollback, RestoredRelease, resolve};
 use crate::access::Role;
 use crate::access::entry::EntryCaller;
@@ -98,8 +98,9 @@ fn losses(state: &ClusterState, order: &RollbackOrder, resolved: &ResolvedRollba
             of_rollback(state, running, &files.bundle, &files.spec)
         }
         _ => {
-            let rotated = rotated_services(state, running, order, resolved).unwrap_or_default();
-            old_passwords(running, &resolved.transfers, rotated)
+            let changed = foreign_services(state, running, &resolved.transfers)
+                .or_else(|| rotated_services(state, running, order, resolved));
+            old_passwords(running, &resolved.transfers, changed.unwrap_or_default())
         }
     }
 }

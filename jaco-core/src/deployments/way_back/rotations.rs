@@ -1,4 +1,4 @@
-//! Finds the secrets and variables that are newer than the data of a restore.
+//! Finds the secrets and variables that differ from those with which restored data was written.
 //!
 //! A database keeps its password in its files. Restored data therefore accepts the old password
 //! again, and turns away the clients that have the new one.
@@ -15,6 +15,7 @@ use crate::cluster::way_back::RollbackOrder;
 use crate::deployments::losses::Loss;
 use crate::id::ServiceName;
 use crate::manifest::managed_volumes::of_service;
+use crate::manifest::spec::{MountSource, ServiceSpec};
 
 /// Returns the services whose secrets or variables have changed since the restored data.
 pub(super) fn rotated_services(
@@ -61,7 +62,33 @@ pub(super) fn rotated_services(
     )
 }
 
-/// Returns a loss for each of these services that is a database, and gets older data.
+/// Returns the services whose secrets or variables differ from those in the deployment whose
+/// backups they get.
+pub(super) fn foreign_services(
+    state: &ClusterState,
+    running: &Deployment,
+    transfers: &[Transfer],
+) -> Option<Vec<ServiceName>> {
+    let origin = transfers
+        .iter()
+        .find_map(|transfer| transfer.origin.as_ref())?;
+    let source = &state.deployments.get(origin)?.spec().services;
+
+    let services = running.spec().services.iter();
+    let differing = services.filter(|(name, own)| {
+        source.get(*name).is_none_or(|other| {
+            own.container.environment != other.container.environment || !files(own).eq(files(other))
+        })
+    });
+    Some(differing.map(|(name, _)| name.clone()).collect())
+}
+
+fn files(service: &ServiceSpec) -> impl Iterator<Item = &MountSource> {
+    let sources = service.container.mounts.iter().map(|mount| &mount.source);
+    sources.filter(|source| matches!(source, MountSource::Files(_)))
+}
+
+/// Returns a loss for each of these services that is a database, and gets other data.
 pub(super) fn old_passwords(
     running: &Deployment,
     transfers: &[Transfer],

@@ -177,13 +177,16 @@ fn of_revision(
         && !kept.is_empty()
         && release.files.spec == *deployment.spec()
     {
+        let earlier = first_served(deployment, [target.release.earlier_code, None]).ok();
+        let is_default = matches!(order.target, RollbackTarget::Revision { to: None, .. });
+        if let Some(earlier) = earlier.filter(|earlier| is_default && *earlier < to) {
+            return of_revision(state, deployment, order, scope, earlier);
+        }
+
         let kept = Vec::from_iter(kept.iter().map(ToString::to_string)).join(", ");
-        let earlier = first_served(deployment, [target.release.earlier_code, None]);
-        let choice = earlier.map(|earlier| format!("; `--to {earlier}` has the code before it"));
         let message = format!(
-            "revision {to} differs only in what a rollback keeps: {kept}{}; --old-values takes \
-             the old values back",
-            choice.unwrap_or_default()
+            "revision {to} differs only in what a rollback keeps: {kept}; name one with other code \
+             in --to, or pass --old-values to take that back"
         );
         return Err(no_previous_revision(deployment, message));
     }

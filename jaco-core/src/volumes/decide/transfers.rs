@@ -173,6 +173,12 @@ pub(super) fn abandon(state: &mut ClusterState, id: u64, reason: &str) {
         abandon(state, other, &format!("the rollback failed at {failure}"));
     }
 
+    abandon_where(
+        state,
+        &format!("the restore failed at {failure}"),
+        |other| other.is_of_same_refresh(&transfer) && other.stage < TransferStage::Finishing,
+    );
+
     let outcome = format!("abandoned: {reason}");
     audit(state, &Identity::system(), &transfer, &outcome);
 }
