@@ -228,6 +228,9 @@ pub struct PackedTree {
     pub bytes: u64,
     /// The hashes of the packs, in order.
     pub packs: Vec<String>,
+    /// The hash of each env file among them, by its path.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub env_files: BTreeMap<String, String>,
 }
 
 /// The kind of a file tree, which determines how it is displayed and stored.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::blob_source::CarriedFile;
 use crate::bounds::{MAX_CONTENTS, MAX_PACKED_BYTES, MAX_PACKED_FILES};
-use crate::paths::stays_inside;
+use crate::paths::{is_env_file, stays_inside};
 use crate::spec::{Content, FileEntry, PackedTree};
 use crate::values::hash::sha256_hex;
 
@@ -93,6 +93,11 @@ impl<F: Fn(Vec<u8>) -> String> Packer<F> {
         self.tree.files += 1;
         self.tree.bytes += file.len() as u64;
         self.is_folder |= !path.is_empty();
+        if is_env_file(path) {
+            self.tree
+                .env_files
+                .insert(path.to_owned(), sha256_hex(file));
+        }
 
         let empty = file.is_empty().then_some(file);
         for chunk in file.chunks(MAX_PACK_BYTES).chain(empty) {

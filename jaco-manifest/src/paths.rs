@@ -24,6 +24,18 @@ pub fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
+/// Returns true if a path has the name of an env file, and is not a template or a library's.
+pub(crate) fn is_env_file(path: &str) -> bool {
+    let name = file_name(path);
+    let extension = name.rsplit_once('.').map(|(_, extension)| extension);
+    let is_template = matches!(extension, Some("dist" | "example" | "sample" | "template"));
+
+    (extension == Some("env") || name.starts_with(".env.") && !is_template)
+        && !path
+            .split('/')
+            .any(|part| matches!(part, "node_modules" | "vendor"))
+}
+
 /// Resolves `path` against `directory` and normalizes the result.
 pub fn join(directory: &str, path: &str) -> String {
     if path.starts_with('/') || is_in_home(path) || directory.is_empty() {

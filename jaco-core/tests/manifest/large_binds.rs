@@ -142,7 +142,7 @@ fn pack_that_contradicts_its_tree_is_rejected() {
     let tree = PackedTree {
         files: 1,
         bytes: 2,
-        packs: Vec::new(),
+        ..PackedTree::default()
     };
     let part = |path: &str, size: usize| format!(r#"{{"path":"{path}","mode":0,"size":{size}}}"#);
     let is_read = |parts: &[String], bytes: &str| {
@@ -157,4 +157,33 @@ fn pack_that_contradicts_its_tree_is_rejected() {
     assert!(!is_read(&[part("a", 1)], "a"));
     assert!(!is_read(&[part("a", 1), part("b", 1)], "ab"));
     assert!(unpack(&tree, [&b"no list"[..]]).is_err());
+}
+
+#[test]
+fn rotated_env_file_in_a_pack_does_not_go_back() {
+    let bundle = |file: &str, text: &str| {
+        let project = site(5_000).file("site/.env", "KEY=leaked").file(file, text);
+        let bundle = project.resolve(&settings(), &compose()).bundle.unwrap();
+        assert!(
+            bundle
+                .files
+                .values()
+                .flatten()
+                .all(|file| file.packed.is_some())
+        );
+        bundle
+    };
+    let mut old = bundle("site/.env.example", "KEY=");
+
+    old.keep_values_of(&bundle("site/.env.example", "OTHER="))
+        .unwrap();
+    let refused = old
+        .keep_values_of(&bundle("site/.env", "KEY=rotated"))
+        .unwrap_err();
+    assert!(
+        refused
+            .message
+            .contains("site/.env: that file is part of a large bind"),
+        "{refused}"
+    );
 }

@@ -1,64 +1,68 @@
 //! Keeps the env files that a service mounts, alone or in a folder. Many frameworks read their
 //! passwords from such a file.
 
+use std::collections::BTreeMap;
+
 use super::value::KeptValue;
-use crate::blob_source::CarriedFile;
 use crate::bundle::Bundle;
-use crate::paths::{file_name, is_same_path, join};
+use crate::paths::{is_env_file, join};
 use crate::values::error::Error;
 
-/// Gives `old` the env files of `newer`, and returns those that differed.
+/// Replaces the env files of `old` by those of `newer`, and returns those that differed.
 ///
 /// # Errors
 ///
-/// `validation_failed` if `old` mounts a `.env` that `newer` lacks, and whose values may be those
-/// that `has_new_variables` stands for.
+/// `validation_failed` if such a file is part of a large bind, whose packs cannot be edited. Also
+/// if `old` mounts a `.env` that `newer` lacks, although variables have changed.
 pub(super) fn keep(
     old: &mut Bundle,
     newer: &Bundle,
     has_new_variables: bool,
 ) -> Result<Vec<KeptValue>, Error> {
+    let current = hashes(newer);
     let mut kept = Vec::new();
 
     for (mount, files) in &mut old.files {
-        for file in files {
-            let Some(path) = env_file_path(mount, file) else {
-                continue;
-            };
-            let value = KeptValue::File(path.clone());
-
-            match find(newer, &path) {
-                Some(hash) if *hash != file.content => {
-                    let content = newer.contents.get(hash).cloned();
-                    old.contents
-                        .extend(content.map(|content| (hash.clone(), content)));
-                    file.content.clone_from(hash);
-                    kept.push(value);
-                }
-                None if has_new_variables && is_same_path(&path, ".env") => {
-                    return Err(value.refusal("it mounts that file, and no later release does"));
-                }
-                _ => {}
+        for file in files.iter_mut().filter(|file| file.packed.is_none()) {
+            let path = in_project(mount, &file.path);
+            if let Some(hash) = current.get(&path).filter(|hash| **hash != file.content)
+                && let Some(content) = newer.contents.get(hash)
+            {
+                old.contents.insert(hash.clone(), content.clone());
+                file.content.clone_from(hash);
+                kept.push(KeptValue::File(path));
             }
         }
+    }
+
+    for (path, own) in hashes(old) {
+        let reason = match current.get(&path) {
+            Some(hash) if *hash != own => "that file is part of a large bind",
+            None if has_new_variables && path == ".env" => "no later release mounts that file",
+            _ => continue,
+        };
+        return Err(KeptValue::File(path).refusal(reason));
     }
     Ok(kept)
 }
 
-/// Returns the hash of the env file at a path of the project.
-fn find<'a>(bundle: &'a Bundle, path: &str) -> Option<&'a String> {
-    bundle.files.iter().find_map(|(mount, files)| {
-        let is_there = |file: &&CarriedFile| {
-            env_file_path(mount, file).is_some_and(|own| is_same_path(&own, path))
-        };
-        Some(&files.iter().find(is_there)?.content)
-    })
+/// Returns the hash of each mounted env file, by its path in the project.
+fn hashes(bundle: &Bundle) -> BTreeMap<String, String> {
+    let mut hashes = BTreeMap::new();
+
+    for (mount, files) in &bundle.files {
+        for file in files {
+            let own = file.packed.is_none().then_some((&file.path, &file.content));
+            let packed = file.packed.iter().flat_map(|tree| &tree.env_files);
+            let all = packed
+                .chain(own)
+                .map(|(path, hash)| (in_project(mount, path), hash.clone()));
+            hashes.extend(all.filter(|(path, _)| is_env_file(path)));
+        }
+    }
+    hashes
 }
 
-/// Returns the path of a file in the project, if it has the name of an env file.
-fn env_file_path(mount: &str, file: &CarriedFile) -> Option<String> {
-    let path = join("", &format!("{mount}/{}", file.path));
-    let mut parts = file_name(&path).split('.').skip(1);
-
-    (file.packed.is_none() && parts.any(|part| part == "env")).then_some(path)
+fn in_project(mount: &str, path: &str) -> String {
+    join("", &format!("{mount}/{path}"))
 }
