@@ -6,7 +6,7 @@ use super::breach::{Objection, PromiseRule, expect, given, seconds};
 use crate::sim::story::script::action::{HostEvent, UserAction};
 use crate::sim::story::script::words::{AppRole, ProjectFeature, Quality, StoryToken};
 use crate::sim::story::transcript::{
-    ProcessExit, ProcessRecord, StepExit, StepRecord, Survey, Transcript,
+    ProcessExit, ProcessRecord, SiteAnswer, StepExit, StepRecord, Survey, Transcript,
 };
 
 pub(super) const RULES: &[PromiseRule] = &[
@@ -31,6 +31,14 @@ fn bad_release_goes_back(
     story.requested_release(change)?;
     given(story.began_soundly(change) && !story.has(ProjectFeature::PauseOnFailure))?;
     given(story.is_only_update(change, settled))?;
+
+    // The canary of an earlier image holds this one back.
+    let site = &settled.after.site;
+    let is_earlier = |answer: &SiteAnswer| {
+        answer.release < change.files.release.number
+            && !change.before.site.has_release(answer.release)
+    };
+    given(!(settled.after.awaits_promotion && site.answers.iter().any(is_earlier)))?;
 
     // A migration does nothing on a newer schema, so it cannot fail there.
     let has_work = story
