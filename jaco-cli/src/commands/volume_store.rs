@@ -161,7 +161,7 @@ pub(super) async fn snapshots(context: &Context, deployment: String) -> Result<(
 
             snapshots.iter().map(move |snapshot| {
                 let note = match history.tests.get(&snapshot.id) {
-                    _ if snapshot.is_replaced => "replaced by a restore",
+                    _ if snapshot.is_replaced => "saved by a restore",
                     Some(TestResult::Failed) => "failed its test",
                     _ if history.foreign.contains(&snapshot.id) => "from another cluster",
                     Some(TestResult::Passed) => "tested",

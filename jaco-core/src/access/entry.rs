@@ -62,6 +62,7 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::Incidents { .. }
         | Command::FollowTags(..)
         | Command::DoubtCanaries { .. }
+        | Command::CheckedPages { .. }
         | Command::ReportDns(_)
         | Command::ExpirePreviews
         | Command::ReportCommit(..)

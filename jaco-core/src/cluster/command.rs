@@ -25,6 +25,7 @@ use super::node::{NodeCondition, NodeReport};
 use super::node_findings::NodeFinding;
 use super::one_off::OneOffRequest;
 pub use super::outcome::{Applied, Outcome};
+use super::page_check::PageFailures;
 use super::previews::PreviewOpening;
 use super::registry_logins::RegistryName;
 use super::replica::Observation;
@@ -330,6 +331,12 @@ pub enum Command {
         revision: u64,
         doubted: BTreeSet<ServiceName>,
         untried: BTreeSet<ServiceName>,
+    },
+    /// Records the result of the check of front pages that began at the log index `basis`.
+    CheckedPages {
+        deployment: DeploymentName,
+        basis: u64,
+        failures: PageFailures,
     },
     /// Records the checks of watched tags, or rolls out their new images.
     FollowTags(DeploymentName, TagCommand),

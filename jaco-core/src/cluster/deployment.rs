@@ -11,7 +11,14 @@ use super::failed_run::FailedRun;
 use super::image_updates::TagRecords;
 use super::migrations::MigratedData;
 use super::one_off::OneOff;
+use super::page_check::PageCheck;
 use super::releases::ReleaseRecord;
+pub(crate) use super::replica::{AWAITED_VOLUME, EXIT_CODE, SILENT_PORTS};
+pub use super::replica::{
+    Cause, CauseKind, Observation, Phase, RESET_FAILURES_AFTER, Replacement, Replica, ReplicaState,
+    Restarts,
+};
+pub use super::revision_cause::RevisionCause;
 use super::rollout::Rollout;
 use super::rows::rows;
 use super::update::UpdateRecord;
@@ -22,13 +29,6 @@ use crate::manifest::host_access::Granted;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
-
-pub(crate) use super::replica::{AWAITED_VOLUME, EXIT_CODE, SILENT_PORTS};
-pub use super::replica::{
-    Cause, CauseKind, Observation, Phase, RESET_FAILURES_AFTER, Replacement, Replica, ReplicaState,
-    Restarts,
-};
-pub use super::revision_cause::RevisionCause;
 
 /// Number of revisions kept for `jaco history` and `jaco rollback`.
 pub const KEPT_REVISIONS: usize = 10;
@@ -97,6 +97,9 @@ pub struct Deployment {
     /// Set while requests wait for the services that a volume move has interrupted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) move_hold: Option<MoveHold>,
+    /// Set after going back, until the front pages of its routes have answered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) page_check: Option<PageCheck>,
     /// The most recently failed containers, with their last log lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_runs: Vec<Arc<FailedRun>>,
@@ -163,6 +166,7 @@ rows!(Deployment {
         ground,
         maintenance,
         move_hold,
+        page_check,
         failed_runs,
         old_writers
     ],

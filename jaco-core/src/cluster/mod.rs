@@ -56,6 +56,7 @@ pub mod node_findings;
 pub mod occupied_ports;
 pub mod one_off;
 mod outcome;
+pub mod page_check;
 pub(crate) mod previews;
 pub mod public_addresses;
 pub mod queries;

@@ -293,6 +293,12 @@ impl VolumeCopies {
         transfers.find(|(_, it)| it.deployment == *deployment && it.names().any(|it| it == volume))
     }
 
+    /// Returns true while any volume of a deployment is moved, promoted or restored.
+    pub(crate) fn has_transfer(&self, deployment: &DeploymentName) -> bool {
+        let mut transfers = self.transfers.values();
+        transfers.any(|transfer| transfer.deployment == *deployment)
+    }
+
     /// Returns the error that a running copy of a volume is retrying.
     pub(crate) fn retried_error(
         &self,

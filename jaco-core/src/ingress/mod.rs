@@ -9,6 +9,7 @@
 //! | `upstreams`, `balance` | the choice of a replica, and retries |
 //! | `protocol`, `compression` | the HTTP version for a replica, and the encoding for a client |
 //! | `approval` | certificates on demand |
+//! | `front_pages` | the leader's own requests after going back |
 //! | `trust` | load balancers in front of the cluster |
 //! | `previews` | the login and the routes of previews |
 //! | `certs`, `dns_records` | the certificates of domains, and their records in managed zones |
@@ -23,6 +24,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use route_rules::RoutePolicy;
+use upstreams::{DeploymentUpstreams, Frontend};
+
 use self::previews::PreviewLogin;
 use self::versions::RouteVersions;
 use crate::cluster::certs::{Challenge, Issued};
@@ -36,8 +40,6 @@ use crate::manifest::route_rules::{ForwardAuth, RouteRules, covers};
 use crate::manifest::spec::{Content, Protocol, RouteSpec};
 use crate::path_spellings::{self, dots, has_dot_segments};
 use crate::time::Timestamp;
-use route_rules::RoutePolicy;
-use upstreams::{DeploymentUpstreams, Frontend};
 
 pub mod approval;
 pub mod balance;
@@ -48,6 +50,7 @@ pub(crate) mod decide;
 pub mod dns_records;
 pub mod error_pages;
 pub mod exposed_api;
+pub mod front_pages;
 pub mod handshakes;
 pub mod htpasswd;
 pub mod listeners;

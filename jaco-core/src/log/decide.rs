@@ -53,7 +53,7 @@ use crate::error::{Error, ErrorCode};
 use crate::health::decide::incidents;
 use crate::id::{DeploymentKind, DeploymentName, Identity, NodeName};
 use crate::images::decide::registries;
-use crate::ingress::decide::{certs, dns_zones};
+use crate::ingress::decide::{certs, dns_zones, page_checks};
 use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 use crate::members::decide::{imports, keys, membership, node_findings};
@@ -376,6 +376,11 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             doubted,
             untried,
         } => updates::record_doubts(state, deployment, *revision, doubted, untried),
+        Command::CheckedPages {
+            deployment,
+            basis,
+            failures,
+        } => page_checks::record(state, deployment, *basis, failures),
         Command::FollowTags(name, command) => {
             image_updates::run(state, caller, name, command.clone())
         }

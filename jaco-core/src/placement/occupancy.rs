@@ -9,9 +9,7 @@ use indexmap::IndexMap;
 use sha2::{Digest, Sha256};
 
 use super::sidecars;
-
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
-
 use crate::cluster::lineage::{LineageRecord, VacantIdentity};
 use crate::cluster::node::Node;
 use crate::cluster::queries::floating::homes_for_host_ports;
@@ -244,6 +242,21 @@ impl Occupancy {
                 (path.clone(), holders.collect())
             })
             .collect();
+
+        // The volume of another deployment is where its owner has it.
+        for volume in spec.volumes.values().filter(|volume| volume.external) {
+            let name = &volume.engine_name;
+            if let Some(owned) = state
+                .volumes
+                .keys()
+                .find_map(|owner| state.volume(owner, name))
+            {
+                let holders = owned.holders().map(|(node, index)| (node.clone(), index));
+                self.host_data
+                    .entry(name.clone())
+                    .or_insert_with(|| holders.collect());
+            }
+        }
 
         // A replica that has yet to start claims new data for its node.
         for replica in deployment.replicas.values() {

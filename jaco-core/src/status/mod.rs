@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `overview`, `replica` | `jaco status` and `jaco why` |
 //! | `progress`, `waiting` | the progress of a change, and the end of `--wait` |
+//! | `page_checks` | the front pages, which must answer after going back |
 //! | `node_loss`, `source_problems` | advice for a lost node, and for a git source that is stuck |
 //! | `tag_checks`, `image_updates` | watched tags, which wait for a good verdict |
 //!
@@ -14,6 +15,7 @@
 pub mod image_updates;
 pub mod node_loss;
 pub mod overview;
+pub mod page_checks;
 pub mod progress;
 pub mod replica;
 mod service_progress;

@@ -88,9 +88,12 @@ impl RevisionWait {
         match verdict.change {
             ChangeState::InProgress | ChangeState::Stalled => None,
             ChangeState::Complete => {
-                if let Some(missing) = verdict.condition(ConditionKind::CertificateMissing) {
-                    let advice = missing.advice.as_deref().unwrap_or_default();
-                    let reason = format!("{}; {advice}", missing.sentence());
+                let failure = verdict
+                    .condition(ConditionKind::CertificateMissing)
+                    .or_else(|| verdict.condition(ConditionKind::PageFailing));
+                if let Some(failure) = failure {
+                    let advice = failure.advice.as_deref().unwrap_or_default();
+                    let reason = format!("{}; {advice}", failure.sentence());
                     return Some(RevisionOutcome::Blocked(reason));
                 }
                 if let Some(taken) = verdict.condition(ConditionKind::PortPartlyTaken)
@@ -98,9 +101,10 @@ impl RevisionWait {
                 {
                     return Some(RevisionOutcome::Blocked(taken.sentence()));
                 }
-                if verdict
-                    .condition(ConditionKind::AwaitsCertificate)
-                    .is_some()
+                let awaited = [ConditionKind::AwaitsCertificate, ConditionKind::AwaitsPages];
+                if awaited
+                    .into_iter()
+                    .any(|kind| verdict.condition(kind).is_some())
                 {
                     return None;
                 }

@@ -10,6 +10,7 @@ use jaco_core::cluster::audit::EventType;
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::cluster::state::CertificateStatus;
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
 use jaco_core::cluster::{Applied, ClusterState, Command, Outcome, Proposal};
 use jaco_core::deployments::decide::deploy;
 use jaco_core::error::ErrorCode;
@@ -178,7 +179,9 @@ fn privileged_right_is_checked_by_every_command() {
     assert_eq!(code(tried), ErrorCode::PermissionDenied);
     let number = cluster.state.deployments[&DeploymentName::new("a")].current;
     write(&mut cluster, root(), changed("a", "9")).unwrap();
-    let back = revert(DeploymentName::new("a"), Some(number));
+    let mut order = RollbackOrder::new("a".into(), RollbackScope::Revision, Some(number));
+    order.terms.accepted.insert("web".to_owned());
+    let back = Command::go_back(order);
     let tried = write(&mut cluster, token("dev"), back.clone());
     assert_eq!(code(tried), ErrorCode::PermissionDenied);
     write(&mut cluster, root(), back).unwrap();

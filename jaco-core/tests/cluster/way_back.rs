@@ -10,9 +10,11 @@ use jaco_core::cluster::migrations::MigrationVersions;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope, RollbackTarget, SavedRelease};
 use jaco_core::deployments::view::deployment::detail;
+use jaco_core::deployments::view::history::history;
 use jaco_core::deployments::way_back::plan::describe;
 use jaco_core::hash::sha256_hex;
 use jaco_core::manifest::spec::DeploymentSpec;
+use jaco_core::use_cases::way_back::plan;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::updates::{act, run, serving};
@@ -320,6 +322,74 @@ fn rollback_skips_a_release_that_only_protects() {
 
     let named = cluster.apply(shop::rollback(RollbackScope::Revision, Some(2)));
     assert!(named.unwrap_err().message.contains("--old-values"));
+    let listed = history(&cluster.state, &"shop".into()).unwrap();
+    assert_eq!(listed.previous, Some(1));
     cluster.must(Command::go_back(rollback()));
     assert_old_code_is_protected(&mut cluster);
+}
+
+#[test]
+fn lost_confinement_must_be_accepted() {
+    let compose = |keys: &str| {
+        format!(
+            "services: {{web: {{{keys}}}, db: {{image: d, networks: [back]}}}}\n\
+             networks: {{back: {{}}}}"
+        )
+    };
+
+    for (old, new, regained) in [
+        ("", "user: '1000'", "`user`"),
+        ("", "read_only: true", "`read_only`"),
+        ("cap_drop: [CHOWN]", "cap_drop: [ALL]", "`cap_drop`"),
+        ("", "security_opt: [no-new-privileges]", "`security_opt`"),
+        ("cap_add: [SYS_ADMIN]", "", "SYS_ADMIN"),
+        ("volumes: ['/srv/keys:/keys:ro']", "", "/srv/keys"),
+        ("networks: [default, back]", "", "network back"),
+    ] {
+        let mut cluster = shop::running("", &compose(&format!("image: a, {old}")));
+        shop::apply(&mut cluster, "", &compose(&format!("image: b, {new}"))).unwrap();
+        run(&mut cluster);
+
+        let refused = cluster.apply(Command::go_back(rollback())).unwrap_err();
+        assert!(refused.message.contains(regained), "{refused}");
+
+        let mut order = rollback();
+        order.terms.accepted.insert("web".to_owned());
+        cluster.must(Command::go_back(order));
+    }
+}
+
+#[test]
+fn confinement_that_never_ran_goes_back() {
+    let mut cluster = shop::running("", "services: {web: {image: a}}");
+    shop::apply(
+        &mut cluster,
+        "",
+        "services: {web: {image: a, user: '1000'}}",
+    )
+    .unwrap();
+    cluster.schedule();
+
+    cluster.must(Command::go_back(rollback()));
+    assert_eq!(spec(&cluster).services["web"].container.user, None);
+}
+
+#[test]
+fn removed_service_does_not_reopen_unasked() {
+    let routed = ROUTE.replace("web", "admin");
+
+    for (settings, ports) in [(&*routed, "[]"), ("", "['9000:9000']")] {
+        let both = format!("services: {{web: {{image: a}}, admin: {{image: m, ports: {ports}}}}}");
+        let mut cluster = shop::running(settings, &both);
+        shop::apply(&mut cluster, "", "services: {web: {image: b}}").unwrap();
+        run(&mut cluster);
+
+        for mut order in [rollback(), restore(&cluster)] {
+            let refused = cluster.apply(Command::go_back(order.clone())).unwrap_err();
+            assert_eq!(refused.details["accept_loss"], "admin");
+
+            order.terms.takes_old_values = true;
+            plan(&cluster.state, &order).unwrap();
+        }
+    }
 }

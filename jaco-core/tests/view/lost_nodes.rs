@@ -18,6 +18,8 @@ use jaco_core::status::overview::{DeploymentStatus, status};
 use jaco_core::status::replica::{detail, exec_target};
 use jaco_testkit::builders::{Cluster, data_mount, deployment, seen, service};
 
+use crate::support::copies::with_standby;
+
 fn lose(cluster: &mut Cluster, node: &str) {
     cluster.must(Command::NodeCondition {
         node: node.into(),
@@ -190,4 +192,17 @@ fn full_disk_is_the_reason_until_the_next_report() {
 
     cluster.must(Command::NodeReport { node, report });
     assert_eq!(finding(&cluster).problem, "node is unreachable");
+}
+
+#[test]
+fn full_disk_under_a_database_is_no_reason_to_recover() {
+    let (mut cluster, node, _) = with_standby();
+
+    cluster.must(Command::ReportOfNode(node.clone(), NodeFinding::DiskFull));
+    lose(&mut cluster, node.as_str());
+
+    let findings = diagnose(&cluster.state, &ConsensusStatus::default(), None).findings;
+    let advice = Vec::from_iter(findings.into_iter().map(|finding| finding.advice)).join("\n");
+    assert!(advice.contains("free space"), "{advice}");
+    assert!(!advice.contains("--force"), "{advice}");
 }

@@ -7,6 +7,7 @@ mod failing_routes;
 mod failure_reasons;
 mod json_shapes;
 mod lost_nodes;
+mod page_checks;
 mod receipts;
 mod redaction;
 mod revision_diff;

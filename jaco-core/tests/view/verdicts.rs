@@ -543,7 +543,9 @@ fn abort_names_its_author_and_raises_no_alarm() {
     let history =
         jaco_core::deployments::view::history::history(&cluster.state, &"shop".into()).unwrap();
     assert_eq!(history.revisions[0].identity, history.revisions[1].identity);
-    assert_eq!(verdict(&cluster).conditions[0].severity, Severity::Note);
+    let verdict = verdict(&cluster);
+    assert_eq!(verdict.conditions[0].kind, ConditionKind::AwaitsPages);
+    assert_eq!(verdict.conditions[1].severity, Severity::Note);
 }
 
 #[test]

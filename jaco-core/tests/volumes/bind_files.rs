@@ -120,6 +120,44 @@ fn edits_arrive_unless_the_service_changed_that_file() {
     );
 }
 
+/// Tries a file that is absent or has one of three texts: in the old project, the new one and the
+/// volume.
+#[test]
+fn merge_never_drops_what_either_side_has_changed() {
+    let versions = [None, Some("1"), Some("2"), Some("3")];
+    let files = |text: Option<&'static str>| {
+        let file = text.map(|text| ("file", text));
+        Vec::from_iter(file.into_iter().chain([("other", "1")]))
+    };
+
+    for (base, new) in versions[..2]
+        .iter()
+        .flat_map(|base| versions.map(|new| (*base, new)))
+    {
+        let mut cluster = Cluster::of(1);
+        deploy(&mut cluster, 1, &files(base));
+        let (.., copy) = mount(&cluster, "a", ROOT);
+        deploy(&mut cluster, 1, &files(new));
+        let (wanted, seed, _) = mount(&cluster, "a", ROOT);
+
+        for found in versions {
+            let merged = copy.merge(&wanted, &seed, &entries(&files(found))).ok();
+            let result = merged.map(|merge| match (&merge.write[..], &merge.remove[..]) {
+                ([], []) => found,
+                ([_], []) => new,
+                _ => None,
+            });
+
+            let expected = if new == base || new == found {
+                Some(found)
+            } else {
+                (found == base).then_some(new)
+            };
+            assert_eq!(result, expected, "{base:?} to {new:?}, with {found:?}");
+        }
+    }
+}
+
 #[test]
 fn edit_of_a_stopped_service_arrives_after_a_move() {
     let mut cluster = Cluster::of(3);

@@ -87,6 +87,32 @@ fn move_waits_for_a_run_and_keeps_its_record() {
 }
 
 #[test]
+fn move_waits_for_a_run_on_any_node() {
+    for node in ["n1", "n2", "n3"] {
+        let placement =
+            format!("deploy: {{placement: {{constraints: [node.hostname == {node}]}}}}");
+        let compose = SHOP.replace(
+            "billing, volumes: ['db:/db']",
+            &format!("billing, {placement}"),
+        );
+        let mut cluster = running(SETTINGS, &compose);
+        begin_move(&mut cluster, "db");
+        let run = run_billing(&mut cluster).unwrap();
+        succeed_until(&mut cluster, Some(TransferStage::Loading));
+
+        let (id, loading) = transfer(&cluster).unwrap();
+        let event = CopyEvent::StageEnded {
+            transfer: id,
+            stage: loading.stage,
+            outcome: Ok(loading.snapshots),
+        };
+        report(&mut cluster, &loading.to, event).unwrap();
+        let stage = transfer(&cluster).unwrap().1.stage;
+        assert_eq!(stage, TransferStage::Loading, "{}", run.node);
+    }
+}
+
+#[test]
 fn move_holds_requests_until_all_services_answer() {
     let mut cluster = running(SETTINGS, SHOP);
     let worker = only(&cluster, "worker");

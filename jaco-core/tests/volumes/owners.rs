@@ -1,8 +1,8 @@
 //! A volume belongs to its deployment, whatever its `name`.
 
-use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::{assert_matches, slice};
 
 use jaco_core::access::Rights;
 use jaco_core::cluster::Command;
@@ -17,12 +17,14 @@ use jaco_core::volumes::ownership::{granted, is_own, owns};
 use jaco_core::volumes::presence::Presence;
 use jaco_core::volumes::standby::owned_leases;
 use jaco_core::volumes::tasks::{CopyWork, due};
-use jaco_core::volumes::transfers::plan_move;
+use jaco_core::volumes::transfers::{plan_move, plan_promotion};
 use jaco_testkit::builders::{Cluster, revert};
 
 use crate::support::Project;
-use crate::support::copies::{COMPOSE, VOLUME, volume, wait, wanted, with_store};
-use crate::support::shop::{running, scale};
+use crate::support::copies::{
+    COMPOSE, VOLUME, complete, volume, wait, wanted, with_standby, with_store,
+};
+use crate::support::shop::{converge, lose, running, scale};
 
 /// Returns the deployment `blog`, whose volume has this Docker name.
 fn blog(name: &str, settings: &str) -> DeploymentSpec {
@@ -157,4 +159,25 @@ fn volume_that_another_deployment_mounts_does_not_move() {
     let step = plan_move(&cluster.state, &wanted("db")).unwrap();
     let error = cluster.apply(Command::VolumeCopies(step)).unwrap_err();
     assert_eq!(error.kind, Some(ErrorKind::InUse));
+}
+
+#[test]
+fn guest_runs_where_the_owner_has_the_volume() {
+    let (mut cluster, holder, standby) = with_standby();
+    let guest_nodes = |cluster: &Cluster| {
+        let replicas = cluster.state.deployments["blog"].replicas.values();
+        Vec::from_iter(replicas.map(|replica| replica.node.clone()))
+    };
+
+    let guest = blog(&format!("{VOLUME}, external: true"), "");
+    cluster.deploy(guest).unwrap();
+    converge(&mut cluster, |_| {});
+    assert_eq!(guest_nodes(&cluster), slice::from_ref(&holder));
+
+    lose(&mut cluster, &holder);
+    let promotion = plan_promotion(&cluster.state, &wanted("db")).unwrap();
+    cluster.must(Command::VolumeCopies(promotion));
+    complete(&mut cluster);
+    converge(&mut cluster, |_| {});
+    assert_eq!(guest_nodes(&cluster), [standby]);
 }

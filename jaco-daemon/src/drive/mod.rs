@@ -58,6 +58,7 @@ mod membership;
 mod mesh;
 mod network;
 mod notify;
+mod page_checks;
 mod port_forwards;
 mod previews;
 mod published;
@@ -200,6 +201,13 @@ fn start_leader_loops(
         evidence: Arc::clone(&evidence),
     };
     supervisor.spawn_loop(member, responses);
+
+    let page_check = page_checks::PageCheckLoop {
+        member: member.clone(),
+        web: Arc::clone(&node.ports.ingress.web),
+        checker: Default::default(),
+    };
+    supervisor.spawn_loop(member, page_check);
 
     let scheduler = scheduler::SchedulerLoop {
         evidence,

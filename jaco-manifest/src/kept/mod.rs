@@ -9,7 +9,9 @@
 //! | `secrets` | the values of the project's secrets | the bundle |
 //! | `env_files` | the env files that services mount | the bundle |
 //! | `settings` | access rules, closed routes and ports, and backup settings | the spec |
+//! | `access` | nothing: it finds the protection that old code may not run with | the spec |
 
+mod access;
 mod env_files;
 mod secrets;
 mod settings;
@@ -18,6 +20,7 @@ mod variables;
 
 use std::collections::BTreeSet;
 
+pub use self::access::RegainedAccess;
 pub use self::value::KeptValue;
 use crate::bundle::Bundle;
 use crate::values::error::Error;

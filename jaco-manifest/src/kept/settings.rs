@@ -126,7 +126,8 @@ fn keep_service(
         replicas: _,
         stopped_global: _,
         stopped_schedule: _,
-        // These go back. The variables and secrets of the container are kept in the bundle.
+        // These go back. The variables and secrets of the container are kept in the bundle, and
+        // `access` compares its confinement.
         kind: _,
         schedule: _,
         placement: _,

@@ -76,6 +76,7 @@ impl Daemon {
         "mesh",
         "network",
         "notify",
+        "page_checks",
         "port_forwards",
         "previews",
         "published",

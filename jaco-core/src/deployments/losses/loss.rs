@@ -6,6 +6,7 @@ use std::fmt;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::bundle::AcceptedLosses;
+use crate::manifest::kept::RegainedAccess;
 use crate::notice::Notice;
 use crate::shell;
 
@@ -79,6 +80,11 @@ pub enum Loss {
     },
     /// A database gets data that was written with other secrets or variables.
     OldPassword { service: ServiceName },
+    /// An earlier release gives a service an address or a privilege that it has since lost.
+    WiderAccess {
+        service: ServiceName,
+        access: RegainedAccess,
+    },
     /// A variable no longer has a value, so it is empty or takes its default.
     Variable { name: String },
     /// The file of a secret, or the variable of a secret or config, becomes empty.
@@ -122,6 +128,7 @@ impl Loss {
             | Self::UnmountedFiles { service, .. }
             | Self::Networks { service }
             | Self::OldPassword { service }
+            | Self::WiderAccess { service, .. }
             | Self::Ports { service } => service.to_string(),
             Self::OpenPort { port, .. }
             | Self::UnprotectedPort { port, .. }
@@ -196,6 +203,7 @@ impl Loss {
             Self::OldPassword { .. } => {
                 "afterwards, set that password in the database with `jaco exec`".into()
             }
+            Self::WiderAccess { .. } => "to run the old code without that, deploy it".into(),
             Self::LoginServer { .. } => "name another server in `forward_auth`".into(),
             Self::Variable { name } => format!(
                 "set it in its env file or with `jaco env set`, or write `{name}=` in that file"
@@ -308,6 +316,7 @@ impl fmt::Display for Loss {
                 "the data for {service} was written with other secrets or variables, and may not \
                  accept its current password"
             ),
+            Self::WiderAccess { service, access } => write!(f, "{service} {access}"),
             Self::Variable { name } => write!(f, "the variable {name:.200} loses its value"),
             Self::StoredVariable { name } => {
                 write!(f, "a file or a default replaces the stored {name:.200}")

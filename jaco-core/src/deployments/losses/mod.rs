@@ -16,6 +16,7 @@ mod project;
 
 mod variables;
 
+pub(crate) use exposure::wider_access;
 pub use files::check_unedited;
 pub(crate) use loss::accept;
 pub use loss::{ForeignSign, Loss, LostPlace, check_accepted};

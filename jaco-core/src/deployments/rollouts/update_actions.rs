@@ -1,5 +1,6 @@
 //! Applies `jaco rollout promote` and `jaco rollout abort`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{lifecycle as rollouts, updates};
@@ -15,6 +16,7 @@ use crate::deployments::decide::{deploy, releases, source_drift};
 use crate::deployments::way_back::reverts;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, ServiceName};
+use crate::ingress::decide::page_checks;
 
 pub(crate) fn run(
     state: &mut ClusterState,
@@ -140,6 +142,7 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
 
     if state.deployment(name)?.current != deployment.current {
         source_drift::after_manual_rollback(state, name);
+        page_checks::begin(state, name, BTreeSet::new());
         if state.deployment(name)?.release().files != deployment.release().files {
             releases::hold_updates(state, name, true);
         }

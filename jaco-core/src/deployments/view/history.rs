@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, Revision, RevisionCause};
 use crate::cluster::update::HookRun;
-use crate::deployments::way_back::target::previous_release;
+use crate::deployments::way_back::target::default_target;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, ReplicaId, ServiceName};
 use crate::images::PinnedImage;
@@ -200,7 +200,7 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<History, E
             .map(|(number, record)| (number, record.release))
             .collect(),
         served: deployment.served_releases().into_keys().collect(),
-        previous: previous_release(state, name).ok(),
+        previous: default_target(state, name),
         stopped: sizes
             .into_iter()
             .map(|(name, size)| (name, size.before))

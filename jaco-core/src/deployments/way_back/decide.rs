@@ -1,9 +1,10 @@
 //! Checks an order to go back, and commits its release and its transfers in one entry.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::plan;
-use super::rotations::{foreign_services, old_passwords, rotated_services};
+use super::rotations::{affected_services, old_passwords};
 use super::target::{ResolvedRollback, RestoredRelease, resolve};
 use crate::access::Role;
 use crate::access::entry::EntryCaller;
@@ -17,9 +18,11 @@ use crate::cluster::volume_copies::Transfer;
 use crate::cluster::way_back::RollbackOrder;
 use crate::deployments::decide::deploy::{self, audit_privileged, create_revision, live};
 use crate::deployments::decide::{deleted, files, releases, source_drift, variables};
-use crate::deployments::losses::{Loss, check_accepted, of_rollback};
+use crate::deployments::losses::{Loss, check_accepted, of_rollback, wider_access};
 use crate::deployments::rules;
 use crate::error::{Error, ErrorCode, ErrorKind};
+use crate::id::ServiceName;
+use crate::ingress::decide::page_checks;
 use crate::manifest::bundle::AcceptedLosses;
 use crate::volumes::decide::records::retire_replica;
 use crate::volumes::decide::{compose_origin, hooks, transfers, update_data};
@@ -35,17 +38,21 @@ pub(crate) fn run(
     }
 
     let resolved = resolve(state, order)?;
-    check(state, caller, order, &resolved)?;
+    let rotated = affected_services(state, order, &resolved);
+    check(state, caller, order, &resolved, &rotated)?;
 
     // The transfers come first, so that no container starts before its data is there.
     for transfer in &resolved.transfers {
         transfers::begin(state, &caller.identity, transfer)?;
     }
 
-    let Some(release) = resolved.release else {
-        return Ok(Outcome::Done);
+    let outcome = match resolved.release {
+        Some(release) => restore_release(state, caller, order, release, &resolved.transfers)?,
+        None => Outcome::Done,
     };
-    restore_release(state, caller, order, release, &resolved.transfers)
+
+    page_checks::begin(state, name, rotated);
+    Ok(outcome)
 }
 
 fn check(
@@ -53,6 +60,7 @@ fn check(
     caller: &EntryCaller,
     order: &RollbackOrder,
     resolved: &ResolvedRollback,
+    rotated: &BTreeSet<ServiceName>,
 ) -> Result<(), Error> {
     let name = &order.deployment;
 
@@ -84,25 +92,30 @@ fn check(
         subjects: order.terms.accepted.clone(),
         data: false,
     };
-    check_accepted(&accepted, &losses(state, order, resolved))
+    check_accepted(&accepted, &losses(state, order, resolved, rotated))
 }
 
-fn losses(state: &ClusterState, order: &RollbackOrder, resolved: &ResolvedRollback) -> Vec<Loss> {
+fn losses(
+    state: &ClusterState,
+    order: &RollbackOrder,
+    resolved: &ResolvedRollback,
+    rotated: &BTreeSet<ServiceName>,
+) -> Vec<Loss> {
     let name = &order.deployment;
     let Some(running) = live(state, name).ok().filter(|_| name.is_ordinary()) else {
         return Vec::new();
     };
 
-    match &resolved.release {
-        Some(RestoredRelease { files, .. }) if resolved.transfers.is_empty() => {
-            of_rollback(state, running, &files.bundle, &files.spec)
+    let mut losses = old_passwords(running, &resolved.transfers, rotated);
+    if let Some(RestoredRelease { files, .. }) = &resolved.release {
+        if resolved.transfers.is_empty() {
+            losses.extend(of_rollback(state, running, &files.bundle, &files.spec));
         }
-        _ => {
-            let changed = foreign_services(state, running, &resolved.transfers)
-                .or_else(|| rotated_services(state, running, order, resolved));
-            old_passwords(running, &resolved.transfers, changed.unwrap_or_default())
+        if !order.terms.takes_old_values {
+            losses.extend(wider_access(running, &files.spec));
         }
     }
+    losses
 }
 
 fn restore_release(

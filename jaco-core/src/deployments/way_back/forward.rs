@@ -54,6 +54,7 @@ impl RestoredFiles {
             ground: _,
             maintenance: _,
             move_hold: _,
+            page_check: _,
             failed_runs: _,
             old_writers: _,
             replicas: _,

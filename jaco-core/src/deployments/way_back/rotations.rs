@@ -3,6 +3,7 @@
 //! A database keeps its password in its files. Restored data therefore accepts the old password
 //! again, and turns away the clients that have the new one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::forward::RestoredFiles;
@@ -16,6 +17,23 @@ use crate::deployments::losses::Loss;
 use crate::id::ServiceName;
 use crate::manifest::managed_volumes::of_service;
 use crate::manifest::spec::{MountSource, ServiceSpec};
+
+/// Returns the services whose secrets or variables differ from those of the data that they get.
+pub(super) fn affected_services(
+    state: &ClusterState,
+    order: &RollbackOrder,
+    resolved: &ResolvedRollback,
+) -> BTreeSet<ServiceName> {
+    let running = state.deployments.get(&order.deployment);
+    let services = running
+        .filter(|running| !running.deleting)
+        .and_then(|running| {
+            foreign_services(state, running, &resolved.transfers)
+                .or_else(|| rotated_services(state, running, order, resolved))
+        });
+
+    services.into_iter().flatten().collect()
+}
 
 /// Returns the services whose secrets or variables have changed since the restored data.
 pub(super) fn rotated_services(
@@ -64,7 +82,7 @@ pub(super) fn rotated_services(
 
 /// Returns the services whose secrets or variables differ from those in the deployment whose
 /// backups they get.
-pub(super) fn foreign_services(
+fn foreign_services(
     state: &ClusterState,
     running: &Deployment,
     transfers: &[Transfer],
@@ -92,7 +110,7 @@ fn files(service: &ServiceSpec) -> impl Iterator<Item = &MountSource> {
 pub(super) fn old_passwords(
     running: &Deployment,
     transfers: &[Transfer],
-    rotated: Vec<ServiceName>,
+    rotated: &BTreeSet<ServiceName>,
 ) -> Vec<Loss> {
     let spec = running.spec();
     let is_restored = |volume: &str| {
@@ -102,12 +120,14 @@ pub(super) fn old_passwords(
     };
 
     rotated
-        .into_iter()
+        .iter()
         .filter(|name| {
-            spec.services.get(name).is_some_and(|service| {
+            spec.services.get(*name).is_some_and(|service| {
                 service.container.is_database() && of_service(spec, service).any(is_restored)
             })
         })
-        .map(|service| Loss::OldPassword { service })
+        .map(|service| Loss::OldPassword {
+            service: service.clone(),
+        })
         .collect()
 }

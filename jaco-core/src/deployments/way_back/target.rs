@@ -83,8 +83,21 @@ pub(super) fn resolve(
     Ok(ResolvedRollback { release, transfers })
 }
 
+/// Returns the revision that `jaco rollback` returns to, also if it needs a flag for that.
+pub(crate) fn default_target(state: &ClusterState, name: &DeploymentName) -> Option<u64> {
+    let order = RollbackOrder::new(name.clone(), RollbackScope::Release, None);
+    let release = resolve(state, &order)
+        .ok()
+        .and_then(|resolved| resolved.release);
+
+    match release.map(|release| release.cause) {
+        Some(RevisionCause::Rollback(to)) => Some(to),
+        _ => previous_release(state, name).ok(),
+    }
+}
+
 /// Returns the newest revision of the release that served before the current code.
-pub(crate) fn previous_release(state: &ClusterState, name: &DeploymentName) -> Result<u64, Error> {
+fn previous_release(state: &ClusterState, name: &DeploymentName) -> Result<u64, Error> {
     let deployment = live(state, name)?;
     let record = deployment.release();
 

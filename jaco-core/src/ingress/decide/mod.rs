@@ -2,3 +2,4 @@
 
 pub(crate) mod certs;
 pub(crate) mod dns_zones;
+pub(crate) mod page_checks;

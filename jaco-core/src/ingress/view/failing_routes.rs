@@ -6,8 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::cluster::deployment::{Deployment, RevisionCause};
-use crate::cluster::incidents::ProblemKind;
-use crate::cluster::incidents::Topic;
+use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::state::ClusterState;
 use crate::cluster::traffic::Responses;
 use crate::id::NodeName;
@@ -69,6 +68,17 @@ pub(crate) fn has_failed_last(state: &ClusterState, deployment: &Deployment) -> 
             is_mostly_errors(&responses)
                 || responses.errors >= MIN_ERRORS.max(responses.count() / SUSPECT_ONE_IN)
         })
+}
+
+/// Returns true if most requests for a route have succeeded since the latest change.
+pub(crate) fn serves_clients(
+    state: &ClusterState,
+    deployment: &Deployment,
+    route: &RouteSpec,
+) -> bool {
+    let responses = responses_since(state, route, changed_at(deployment));
+
+    responses.count() >= MIN_ERRORS && !is_mostly_errors(&responses)
 }
 
 fn changed_at(deployment: &Deployment) -> Timestamp {

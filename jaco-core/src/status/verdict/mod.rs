@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `change` | all that holds up a revision, from `blockers`, `ports`, `replicas` and `rollouts` |
 //! | `serving` | outages, stops and maintenance, and from `certificates` the routes without one |
+//! | `pages` | the front pages that fail after going back |
 //! | `failing` | crash loops and failed runs, which can hide behind a complete change |
 //! | `data` | backups and standby copies |
 //! | `copies` | the stops, pauses and waits for a copy |
@@ -33,6 +34,7 @@ mod failing;
 mod incidents;
 pub(crate) mod model;
 mod old_writers;
+mod pages;
 mod ports;
 mod probation;
 mod replicas;
@@ -40,15 +42,15 @@ mod rollouts;
 mod serving;
 mod unreached;
 
-use super::{image_updates, source_problems, variables};
-use crate::cluster::deployment::Deployment;
-use crate::cluster::state::ClusterState;
-
 pub use model::{
     ChangeState, ConditionKind, DataProtection, DeploymentCondition, Headline, ServingState,
     Severity, Verdict,
 };
 pub use unreached::unreached_reason;
+
+use super::{image_updates, source_problems, variables};
+use crate::cluster::deployment::Deployment;
+use crate::cluster::state::ClusterState;
 
 /// Judges a deployment at the time of the state's last entry.
 pub fn verdict(state: &ClusterState, deployment: &Deployment) -> Verdict {
@@ -62,6 +64,7 @@ pub fn verdict(state: &ClusterState, deployment: &Deployment) -> Verdict {
         conditions.extend(old_writers::conditions(state, deployment));
         conditions.extend(unreached::condition(state, deployment));
         conditions.extend(of_automation(state, deployment));
+        conditions.extend(pages::conditions(state, deployment, &conditions));
         conditions.extend(serving::conditions(state, deployment, &conditions));
 
         conditions.sort_by_key(|condition| (condition.severity, condition.kind));

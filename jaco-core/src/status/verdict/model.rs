@@ -179,6 +179,8 @@ pub enum ConditionKind {
     /// Some nodes cannot open a published port, or that of a route.
     PortPartlyTaken,
     RouteFailing,
+    /// The front page of a route answers with a server error after a rollback or a restore.
+    PageFailing,
     LoginServerMissing,
     /// A route answers 503, because its first certificate could not be issued.
     CertificateMissing,
@@ -206,6 +208,8 @@ pub enum ConditionKind {
     AwaitsTurn,
     /// A route answers 503 until its first certificate is issued.
     AwaitsCertificate,
+    /// The front pages have yet to answer after a rollback or a restore.
+    AwaitsPages,
     /// Containers have been paused for seconds, for a snapshot of their volume.
     PausedForCopy,
     /// A one-off container or a global service has no node.
@@ -235,6 +239,7 @@ impl ConditionKind {
         match self {
             Self::ServiceDown
             | Self::RouteFailing
+            | Self::PageFailing
             | Self::LoginServerMissing
             | Self::CertificateMissing => (Severity::Outage, ChangeEffect::None),
             Self::PortClosed => (Severity::Outage, ChangeEffect::Delays),
@@ -264,7 +269,7 @@ impl ConditionKind {
             | Self::AwaitsReplicas
             | Self::AwaitsDependency
             | Self::AwaitsTurn => (Severity::Progress, ChangeEffect::Delays),
-            Self::AwaitsCertificate | Self::PausedForCopy => {
+            Self::AwaitsCertificate | Self::AwaitsPages | Self::PausedForCopy => {
                 (Severity::Progress, ChangeEffect::None)
             }
             Self::Stopped | Self::Maintenance | Self::Source | Self::VariablesPending => {
@@ -363,6 +368,7 @@ impl Verdict {
             .or_else(|| self.condition(ConditionKind::RouteFailing))
             .or_else(|| self.condition(ConditionKind::CrashLoop))
             .or_else(|| self.condition(ConditionKind::AwaitsCertificate))
+            .or_else(|| self.condition(ConditionKind::AwaitsPages))
     }
 
     /// Returns true if a service is down, or one of its replicas or steps has failed.

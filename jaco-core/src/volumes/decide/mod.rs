@@ -4,6 +4,7 @@ pub(crate) mod compose_origin;
 mod copy_findings;
 pub(crate) mod copy_records;
 mod deadlines;
+mod guests;
 pub(crate) mod hooks;
 pub(crate) mod host_data;
 pub(crate) mod instances;

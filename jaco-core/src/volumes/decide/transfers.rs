@@ -9,13 +9,13 @@ use std::sync::Arc;
 use super::copy_records::{URGENT_BACKOFF, change, failure, outdated};
 use super::instances::{Transition, change_history, transition};
 use super::records::{change_replica, forget_replica, retire_replica};
-use super::{deadlines, migrations, mounts, update_data};
+use super::{deadlines, guests, migrations, mounts, update_data};
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
-use crate::cluster::deployment::{Deployment, Phase, Replica};
+use crate::cluster::deployment::{Phase, Replica};
 use crate::cluster::node::NodeCondition;
 use crate::cluster::queries::lost_volumes::is_missing;
-use crate::cluster::queries::volume_users::{external_users, mounts_volume};
+use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{Arrival, SnapshotIds, Transfer, TransferKind, TransferStage};
 use crate::cluster::volumes::{InstanceState, VolumeId, VolumeLoss};
@@ -57,7 +57,7 @@ pub(crate) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> 
         return Ok(());
     }
     state.node(&new.to)?;
-    require_no_guest(state, new)?;
+    guests::require_undisturbed(state, new)?;
     let is_current = match &new.from {
         None => (new.names()).all(|it| state.holders(deployment, it).next().is_none()),
         Some(from) => {
@@ -361,6 +361,7 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
     let names: Vec<String> = transfer.names().map(str::to_owned).collect();
     for volume in &names {
         hand_over(state, transfer, volume);
+        guests::follow(state, transfer, volume);
     }
 
     let arrival = Arrival {
@@ -464,36 +465,4 @@ fn audit(state: &mut ClusterState, by: &Identity, transfer: &Transfer, outcome: 
         ("outcome", &outcome),
     ];
     record(state, by, EventType::VolumeTransfer, payload);
-}
-
-/// Rejects a transfer of a volume that another deployment mounts as `external`. That deployment
-/// would keep the old copy after a move, and its containers would block a restore.
-fn require_no_guest(state: &ClusterState, transfer: &Transfer) -> Result<(), Error> {
-    let is_disturbed = |guest: &Deployment, volume: &str| match &transfer.from {
-        Some(node) if transfer.is_in_place() => {
-            !external_users(state, &VolumeId::new(&guest.name, volume, node)).is_empty()
-        }
-        _ => {
-            let mut declared = guest.spec().volumes.values();
-            transfer.kind == TransferKind::Move
-                && declared.any(|other| other.external && other.engine_name == volume)
-        }
-    };
-    let guests = || {
-        state
-            .deployments
-            .values()
-            .filter(|guest| guest.name != transfer.deployment)
-    };
-
-    let shared = transfer
-        .names()
-        .find(|volume| guests().any(|guest| is_disturbed(guest, volume)));
-    shared.map_or(Ok(()), |volume| {
-        let message = format!(
-            "another deployment mounts {volume} as an external volume; stop it before a restore, \
-             and remove that mount before a move"
-        );
-        Err(Error::invalid("volume", message).of_kind(ErrorKind::InUse))
-    })
 }

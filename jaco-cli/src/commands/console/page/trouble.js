@@ -62,7 +62,9 @@ function failure(app, conditions) {
   const failing = new Set(conditions.filter(({ kind }) => IN_LOG.includes(kind))
     .map(({ service }) => service));
   // A failing route names no service, so the lines of all are shown.
-  if (failing.size === 0 && hasCondition(verdict, "route_failing")) {
+  const hasFailingRoute = hasCondition(verdict, "route_failing")
+    || hasCondition(verdict, "page_failing");
+  if (failing.size === 0 && hasFailingRoute) {
     failing.add(undefined);
   }
 

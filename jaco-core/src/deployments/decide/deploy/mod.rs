@@ -26,7 +26,7 @@ use crate::cluster::update::UpdateRecord;
 use crate::deployments::rollouts::{lifecycle as rollouts, updates};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, ServiceName};
-use crate::ingress::decide::certs;
+use crate::ingress::decide::{certs, page_checks};
 use crate::manifest::Bundle;
 use crate::manifest::annotations::ReleaseEdit;
 use crate::manifest::host_access::Granted;
@@ -365,6 +365,7 @@ pub(crate) fn create_revision(
                 ground: 0,
                 maintenance: None,
                 move_hold: None,
+                page_check: None,
                 failed_runs: Vec::new(),
                 old_writers: BTreeMap::new(),
                 replicas: OrdMap::new(),
@@ -405,6 +406,7 @@ pub(crate) fn create_revision(
     changed.reschedule(spec, state.clock);
     changed.revisions.insert(number, Arc::new(revision));
     releases::begin(state, changed, overrides.into());
+    page_checks::after_revision(changed, state.index);
     renew_waiting_runs(changed);
     adopt_unchanged_replicas(changed);
     let mut superseded = rollouts::begin(changed, state.clock);
