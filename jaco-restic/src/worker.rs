@@ -134,7 +134,11 @@ impl Worker {
                 edits::set_owners(&self.place(request).data, owners, self.host.root_ids)?;
             }
 
-            WorkerJob::Mark(to) => outcome.generation = self.marks(request).advance(*to)?,
+            WorkerJob::Mark(to) => {
+                outcome.generation = self
+                    .marks(request)
+                    .advance(*to, &self.place(request).data)?;
+            }
             WorkerJob::Import => import::receive(
                 &self.place(request).data,
                 &*self.calls,

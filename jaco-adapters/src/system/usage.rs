@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use jaco_core::node::health::usage::{self, Counters};
 use jaco_core::ports::SystemProbe;
 
+use crate::mount_table;
+
 /// The host's usage counters. If the daemon's root cgroup is not the real root, as when the host is
 /// itself a container, that cgroup represents the host. Otherwise the counters come from `/proc`.
 #[derive(Clone, Debug)]
@@ -46,6 +48,13 @@ impl HostUsage {
 }
 
 impl SystemProbe for HostUsage {
+    fn mount_point(&self, path: &str) -> Option<String> {
+        let table = mount_table::read().ok()?;
+        let mount = mount_table::mount_of(&table, self.real_path(path).as_ref())?;
+
+        Some(mount.target.to_string_lossy().into_owned())
+    }
+
     fn real_path(&self, path: &str) -> String {
         let mut existing = std::path::Path::new(path);
         let mut missing = Vec::new();

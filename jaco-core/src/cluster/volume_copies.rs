@@ -472,6 +472,8 @@ pub enum CopyFinding {
     Unguarded,
     /// The store was replaced by an empty one.
     BackupsGone,
+    /// The store no longer has the backups of this one volume.
+    BackupsMissing,
     /// Retention has removed this many backups.
     BackupsRemoved(usize),
     /// A transfer could not copy something, such as an extended attribute.

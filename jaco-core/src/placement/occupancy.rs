@@ -226,6 +226,14 @@ impl Occupancy {
 
     fn select_host_data(&mut self, state: &ClusterState, deployment: &Deployment) {
         let spec = deployment.spec();
+
+        for volume in spec.volumes.values().filter(|volume| volume.external) {
+            let name = &volume.engine_name;
+            let foreign = host_data::without_owners_data(state, &deployment.name, name);
+            self.unusable
+                .extend(foreign.map(|node| (name.clone(), node.clone())));
+        }
+
         self.homeless = spec
             .services
             .iter()
@@ -242,21 +250,6 @@ impl Occupancy {
                 (path.clone(), holders.collect())
             })
             .collect();
-
-        // The volume of another deployment is where its owner has it.
-        for volume in spec.volumes.values().filter(|volume| volume.external) {
-            let name = &volume.engine_name;
-            if let Some(owned) = state
-                .volumes
-                .keys()
-                .find_map(|owner| state.volume(owner, name))
-            {
-                let holders = owned.holders().map(|(node, index)| (node.clone(), index));
-                self.host_data
-                    .entry(name.clone())
-                    .or_insert_with(|| holders.collect());
-            }
-        }
 
         // A replica that has yet to start claims new data for its node.
         for replica in deployment.replicas.values() {
@@ -325,8 +318,12 @@ impl Occupancy {
     /// Returns true if a new replica on a node would mount a volume that it cannot use there.
     pub(super) fn lacks_volume(&self, demand: &PlacementRequest<'_>, i: usize) -> bool {
         self.unusable.iter().any(|(volume, node)| {
+            let spec = demand.deployment.spec();
             *node == self.nodes[i].node.name
-                && lost_volumes::is_mounted(demand.deployment, demand.service, volume)
+                && (lost_volumes::is_mounted(demand.deployment, demand.service, volume)
+                    || spec
+                        .host_mounts(demand.service)
+                        .any(|(name, _)| name == *volume))
         })
     }
 

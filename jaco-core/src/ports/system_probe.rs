@@ -9,4 +9,9 @@ pub trait SystemProbe: Send + Sync + 'static {
 
     /// Resolves the symlinks in the part of a host path that exists.
     fn real_path(&self, path: &str) -> String;
+
+    /// Returns the mount point of the file system that has a host path, if that is known.
+    fn mount_point(&self, _path: &str) -> Option<String> {
+        None
+    }
 }

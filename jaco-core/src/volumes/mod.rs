@@ -50,6 +50,7 @@ mod compose_origin;
 mod continuity;
 pub(crate) mod decide;
 pub mod failover;
+pub mod host_disks;
 pub mod ownership;
 pub mod places;
 pub mod presence;

@@ -5,7 +5,7 @@
 //! that is in the ledger and not in Docker is a loss, and is never created again as an empty one.
 //!
 //! Docker still lists a volume whose data is on a disk of its own that is not mounted. The ledger
-//! recognizes this if it has seen the disk, and [`is_mount_point`] if there is a standby copy.
+//! recognizes this if it has seen the disk, or files that no container can have removed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,13 +13,15 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::OwnedVolume;
+use super::host_disks::HostDisks;
 use super::places::{PlaceHistory, VolumePlace};
 use crate::cluster::queries::lost_volumes::{is_missing, is_needed_on, is_only_copy};
 use crate::cluster::queries::volume_grants::{is_granted, is_just_adopted};
+use crate::cluster::queries::volume_users::{mounted_volumes, volume_users};
 use crate::cluster::volume_copies::{CopyFinding, TransferKind, TransferStage, VolumeSnapshot};
 use crate::cluster::volumes::{InstanceState, VolumeAccess, VolumeId, VolumeLoss, VolumeSource};
 use crate::cluster::{self, ClusterState};
-use crate::id::{ClusterId, DeploymentName, NodeName};
+use crate::id::{ClusterId, DeploymentName, NodeName, ReplicaId};
 use crate::manifest::labels::TRANSFER_LABEL;
 use crate::manifest::spec::VolumeSpec;
 use crate::node::containers::labels::{CLUSTER_LABEL, DEPLOYMENT_LABEL};
@@ -95,6 +97,20 @@ pub struct VolumeLedger {
     /// True for each volume that has a mark, and false if its data has been replaced since.
     #[serde(default)]
     marked: BTreeMap<String, bool>,
+    /// The last sight of files in each volume, by its name in Docker.
+    #[serde(default)]
+    files: BTreeMap<String, SeenFiles>,
+    /// The disks below the paths of the host.
+    #[serde(default)]
+    pub host_disks: HostDisks,
+}
+
+/// The fact that a volume was not empty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct SeenFiles {
+    at: Timestamp,
+    /// True if no container has run on the volume since.
+    is_idle: bool,
 }
 
 impl VolumeLedger {
@@ -121,6 +137,48 @@ impl VolumeLedger {
     pub fn lacks_disk(&self, volume: &str, place: &VolumePlace) -> bool {
         let history = self.places.get(volume);
         history.is_some_and(|history| history.lacks_disk(place))
+    }
+
+    /// Records that a volume has files. `stopped` is the replica whose container has just stopped.
+    pub fn record_files(
+        &mut self,
+        state: &ClusterState,
+        id: &VolumeId,
+        at: Timestamp,
+        stopped: Option<&ReplicaId>,
+    ) {
+        let was_idle = self.files.get(&id.volume).is_some_and(|seen| seen.is_idle);
+        let is_idle = stopped.map_or(was_idle, |stopped| is_last_user(state, id, stopped));
+
+        self.files
+            .insert(id.volume.clone(), SeenFiles { at, is_idle });
+    }
+
+    /// Records that a container is about to start on a volume, and may remove its files.
+    pub fn record_start(&mut self, volume: &str) {
+        if let Some(seen) = self.files.get_mut(volume) {
+            seen.is_idle = false;
+        }
+    }
+
+    /// Returns the time before which an empty volume of `node` must have been emptied to count as
+    /// missing, or `None` if it has never had files. Later, its own service may have done that.
+    pub fn files_known_until(
+        &self,
+        state: &ClusterState,
+        node: &NodeName,
+        id: &OwnedVolume,
+    ) -> Option<Timestamp> {
+        let seen = self.files.get(&id.1);
+        let own = seen.map(|seen| {
+            if seen.is_idle {
+                Timestamp(u64::MAX)
+            } else {
+                seen.at
+            }
+        });
+
+        own.max(had_data_at(state, node, id))
     }
 
     /// Records a volume of `node`, and returns the finding if it has vanished or returned.
@@ -337,6 +395,7 @@ impl VolumeLedger {
     pub fn forget_contents(&mut self, (owner, volume): &OwnedVolume) {
         self.retain(|deployment, name| deployment != owner || name != volume);
         self.generations.remove(volume);
+        self.files.remove(volume);
         self.marked.insert(volume.clone(), false);
     }
 
@@ -350,6 +409,8 @@ impl VolumeLedger {
         self.places
             .retain(|name, _| state.volumes.keys().any(|owner| is_here(owner, name)));
 
+        self.files
+            .retain(|name, _| state.volumes.keys().any(|owner| is_here(owner, name)));
         self.generations.retain(|name, _| {
             state.volumes.keys().any(|owner| {
                 state.holders(owner, name).eq([node])
@@ -368,6 +429,22 @@ impl VolumeLedger {
             !volumes.is_empty()
         });
     }
+}
+
+/// Returns the volumes of a replica that JACO manages.
+pub fn mounted_by(state: &ClusterState, replica: &ReplicaId) -> Vec<OwnedVolume> {
+    let Ok(replica) = state.replica(replica) else {
+        return Vec::new();
+    };
+
+    mounted_volumes(&state.deployments[&replica.deployment], replica)
+        .map(|volume| (replica.deployment.clone(), volume.to_owned()))
+        .collect()
+}
+
+/// Returns true if no replica but `replica` mounts a volume, or is about to.
+pub fn is_last_user(state: &ClusterState, id: &VolumeId, replica: &ReplicaId) -> bool {
+    volume_users(state, id).iter().all(|user| *user == replica)
 }
 
 /// Returns true if a volume of `node` has a copy with which it can be compared.

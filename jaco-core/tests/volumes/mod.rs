@@ -24,5 +24,6 @@ mod sharing_refusals;
 mod transfers_props;
 mod undo;
 mod unnamed;
+mod vanished_files;
 mod volumes_props;
 mod way_back;

@@ -163,21 +163,27 @@ fn volume_that_another_deployment_mounts_does_not_move() {
 
 #[test]
 fn guest_runs_where_the_owner_has_the_volume() {
-    let (mut cluster, holder, standby) = with_standby();
     let guest_nodes = |cluster: &Cluster| {
         let replicas = cluster.state.deployments["blog"].replicas.values();
         Vec::from_iter(replicas.map(|replica| replica.node.clone()))
     };
 
-    let guest = blog(&format!("{VOLUME}, external: true"), "");
-    cluster.deploy(guest).unwrap();
-    converge(&mut cluster, |_| {});
-    assert_eq!(guest_nodes(&cluster), slice::from_ref(&holder));
+    for mount in ["db:/db", "db:/db:ro"] {
+        let (mut cluster, holder, standby) = with_standby();
+        let compose = COMPOSE
+            .replace("db:/db", mount)
+            .replace("db: {}", &format!("db: {{name: {VOLUME}, external: true}}"));
+        cluster
+            .deploy(Project::default().spec("deployment: blog", &compose))
+            .unwrap();
+        converge(&mut cluster, |_| {});
+        assert_eq!(guest_nodes(&cluster), slice::from_ref(&holder), "{mount}");
 
-    lose(&mut cluster, &holder);
-    let promotion = plan_promotion(&cluster.state, &wanted("db")).unwrap();
-    cluster.must(Command::VolumeCopies(promotion));
-    complete(&mut cluster);
-    converge(&mut cluster, |_| {});
-    assert_eq!(guest_nodes(&cluster), [standby]);
+        lose(&mut cluster, &holder);
+        let promotion = plan_promotion(&cluster.state, &wanted("db")).unwrap();
+        cluster.must(Command::VolumeCopies(promotion));
+        complete(&mut cluster);
+        converge(&mut cluster, |_| {});
+        assert_eq!(guest_nodes(&cluster), [standby], "{mount}");
+    }
 }

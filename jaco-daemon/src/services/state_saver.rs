@@ -12,6 +12,7 @@ use jaco_core::cluster::backup::{BackupMeta, conflicts};
 use jaco_core::cluster::blobs::named;
 use jaco_core::cluster::node_findings::NodeFinding;
 use jaco_core::cluster::queries::images::{ClusterImage, in_use};
+use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::hash::sha256_hex;
 use jaco_core::members::restore::reseal_all;
 use jaco_core::node::health::intervals::COPY_INTERVAL;
@@ -147,6 +148,11 @@ impl StateSaver {
             .due(&backups::relied_on(state), is_refresh)
         {
             if !StoreFiles(&*store.files).has_snapshots(&id).await? {
+                let member = &self.copies.member;
+                member
+                    .report_finding(&id, &CopyFinding::BackupsMissing)
+                    .await;
+
                 let (deployment, volume) = id;
                 return Err(CopyError::Failed(format!(
                     "the backups of {volume} are gone; run `jaco backup create {deployment}`"

@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::path::Path;
+use std::thread::sleep;
+use std::time::Duration;
 
 use jaco_core::ports::volume_worker::{JobFailureKind, WorkerJob};
 use jaco_core::time::Timestamp;
@@ -153,4 +155,26 @@ fn mark_only_advances_and_ends_with_its_data() {
 
     volume.restore(&id);
     assert_eq!(volume.job(WorkerJob::Mark(None)).generation, None);
+}
+
+#[test]
+fn own_disk_that_was_reset_loses_its_generation() {
+    let disk = Disk::in_memory("");
+    let [snapshot, current] = [(); 2].map(|()| Disk::in_memory(""));
+    let mut volume = Volume::new(&disk, &MemoryStore::on_node());
+    let generation = Some(Timestamp(9));
+
+    fs::write(snapshot.path().join("file"), "old").unwrap();
+    // The kernel's clock for files ticks every few milliseconds.
+    sleep(Duration::from_millis(50));
+    bind(current.path(), &volume.path(""));
+    volume.write("directory/file", "new");
+    volume.job(WorkerJob::Mark(generation));
+
+    fs::remove_file(volume.path("directory/file")).unwrap();
+    assert_eq!(volume.job(WorkerJob::Mark(None)).generation, generation);
+
+    bind(snapshot.path(), &volume.path(""));
+    let found = volume.job(WorkerJob::Mark(None)).generation;
+    assert_eq!(found, Some(Timestamp::default()));
 }

@@ -27,6 +27,26 @@ pub(crate) fn holders<'a>(
     holders
 }
 
+/// Returns the nodes on which an external volume must not be used: it belongs to another
+/// deployment, whose current data is elsewhere.
+pub(crate) fn without_owners_data<'a>(
+    state: &'a ClusterState,
+    guest: &DeploymentName,
+    name: &str,
+) -> impl Iterator<Item = &'a NodeName> + use<'a> {
+    let mut owners = state.volumes.keys();
+    let owned = owners.find_map(|owner| state.volume(owner, name));
+    let used = holders(state, guest, name);
+
+    state.nodes.keys().filter(move |node| {
+        owned.is_some_and(|owned| match owned.instances.get(*node) {
+            Some(instance) => !instance.state.is_usable(),
+            // The guest may have a volume of its own with the same name.
+            None => !used.contains_key(node),
+        })
+    })
+}
+
 /// Returns each piece of a service's host data with the node on which it was used last.
 pub(crate) fn homes<'a>(
     state: &'a ClusterState,

@@ -1,7 +1,6 @@
 //! Prepares the container of a replica with data, whichever node the scheduler has chosen.
 
 use super::DesiredReplica;
-
 use crate::cluster::deployment::Replica;
 use crate::cluster::engine::{ContainerNetwork, ContainerRequest, RuntimeError};
 use crate::cluster::lineage::LineageRecord;
@@ -88,6 +87,20 @@ pub fn check_new_volume(
 fn check_node(state: &ClusterState, wanted: &DesiredReplica) -> Result<(), RuntimeError> {
     let replica = &wanted.replica;
     let spec = wanted.deployment.spec_of(replica);
+    let mut mounts = wanted
+        .service()
+        .into_iter()
+        .flat_map(|service| spec.host_mounts(service));
+    let is_foreign = |name: &str| {
+        host_data::without_owners_data(state, &spec.name, name).any(|node| *node == replica.node)
+    };
+    if let Some((name, _)) = mounts.find(|(name, _)| is_foreign(name)) {
+        return Err(RuntimeError::Refused(format!(
+            "the deployment that owns {name} does not have its data on {}; see `jaco volume list`",
+            replica.node
+        )));
+    }
+
     let mut homes = wanted
         .service()
         .into_iter()

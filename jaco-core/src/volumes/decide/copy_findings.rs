@@ -84,6 +84,12 @@ pub(super) fn apply(
         CopyFinding::BackupsGone => change(state, deployment, volume, |record| {
             forget_backups(record);
         }),
+        CopyFinding::BackupsMissing => change(state, deployment, volume, |record| {
+            let reason = "the store no longer has its backups";
+            let missing = failure(None, reason, URGENT_BACKOFF, now);
+            record.failures.entry(CopyKind::Test).or_insert(missing);
+        }),
+
         CopyFinding::BackupsRemoved(count) => {
             audit(
                 state,

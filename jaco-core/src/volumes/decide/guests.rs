@@ -1,6 +1,8 @@
 //! Keeps a guest, which mounts another deployment's volume as `external`, on the current data.
 
-use super::instances::{Transition, replan, transition_on_host};
+use std::collections::BTreeSet;
+
+use super::instances::{Transition, transition_on_host};
 use super::records::forget_replica;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::queries::host_data;
@@ -42,24 +44,24 @@ pub(super) fn require_undisturbed(state: &ClusterState, transfer: &Transfer) -> 
     })
 }
 
-/// Takes the guests of a volume along when another node takes it over. They would otherwise write
-/// to the data that was set aside, once its node returns.
+/// Takes the guests of a volume along when another node takes it over. They would otherwise use
+/// the data that was set aside, once its node returns.
 pub(super) fn follow(state: &mut ClusterState, transfer: &Transfer, volume: &str) {
     let Some(from) = transfer.from.as_ref().filter(|_| !transfer.is_in_place()) else {
         return;
     };
-    let mut guests = Vec::from_iter(state.volumes.keys().cloned());
-    guests.retain(|guest| host_data::holders(state, guest, volume).contains_key(from));
+    let guests = state.volumes.keys().chain(state.deployments.keys());
 
-    for guest in guests {
+    for guest in BTreeSet::from_iter(guests.cloned()) {
         let old = VolumeId::new(&guest, volume, from);
         for user in Vec::from_iter(external_users(state, &old).into_iter().cloned()) {
             forget_replica(state, &guest, &user);
         }
 
-        let new = VolumeId::new(&guest, volume, &transfer.to);
-        transition_on_host(state, &old, Transition::Removed);
-        transition_on_host(state, &new, Transition::Mounted);
-        replan(state, &guest);
+        if host_data::holders(state, &guest, volume).contains_key(from) {
+            let new = VolumeId::new(&guest, volume, &transfer.to);
+            transition_on_host(state, &old, Transition::Removed);
+            transition_on_host(state, &new, Transition::Mounted);
+        }
     }
 }

@@ -324,30 +324,26 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                 let standby = standby.as_ref().and_then(|it| Some((&it.to, it.data_at?)));
                 let volume = &group.volumes[key].engine_name;
                 let record = state.volume_copies.record(&deployment.name, volume);
-                let fate = match (standby, record.and_then(CopyRecord::restorable_at)) {
-                    (Some((to, at)), _) => {
-                        let when = match row.promote_after_seconds.map(Duration::from_secs) {
-                            Some(after) if is_recent => format!("after {}", format_duration(after)),
-                            _ => format!(
-                                "with {promote}",
-                                promote = Suggestion::new("jaco volume promote").arg(&name)
-                            ),
-                        };
-                        let newer = row.backup.as_ref().filter(|backup| backup.at > at);
-                        let newer = newer
-                            .map(|backup| format!("; a newer backup is {} old", age(backup.at)));
-                        format!(
-                            "continues on {to} {when}, from a copy that is {} old{}",
-                            age(at),
-                            newer.unwrap_or_default()
-                        )
-                    }
-                    (None, Some(at)) => format!(
+                let backup_at = record.and_then(CopyRecord::restorable_at);
+                let delay = row.promote_after_seconds.filter(|_| is_recent);
+
+                let fate = match (standby, backup_at) {
+                    (Some((to, at)), _) if let Some(seconds) = delay => format!(
+                        "continues on {to} after {}, from a copy that is {} old",
+                        format_duration(Duration::from_secs(seconds)),
+                        age(row.backup.as_ref().map_or(at, |backup| at.max(backup.at)))
+                    ),
+                    (Some((to, at)), _) if backup_at <= Some(at) => format!(
+                        "continues on {to} with {promote}, from a copy that is {} old",
+                        age(at),
+                        promote = Suggestion::new("jaco volume promote").arg(&name)
+                    ),
+                    (_, Some(at)) => format!(
                         "can be restored from a backup that is {} old, with {restore}",
                         age(at),
                         restore = Suggestion::new("jaco backup restore").arg(&name)
                     ),
-                    (None, None) => "has no standby copy and no backup".to_owned(),
+                    (_, None) => "has no standby copy and no backup".to_owned(),
                 };
                 lines.push(format!("volume {name} {fate}"));
             }

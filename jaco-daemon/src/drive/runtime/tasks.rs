@@ -24,7 +24,7 @@ use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::{
     ContainerLogs, ContainerRuntime, Measured, Meter, RuntimeError, SystemProbe,
 };
-use jaco_core::volumes::OwnedVolume;
+use jaco_core::volumes::{OwnedVolume, host_disks, presence};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tracing::{Instrument, Span};
@@ -139,8 +139,10 @@ impl ReplicaTasks {
     /// Stops a container that is kept, and archives its log. Removes one that does not stop.
     pub(super) async fn stop(self: Arc<Self>, replica: ReplicaId, container_id: String) {
         tracing::info!(subsystem = "runtime", %replica, "stopping container");
+        let volumes = presence::mounted_by(&self.member.state(), &replica);
         match without_deadline(self.runtime.stop(&container_id)).await {
             Ok(()) => {
+                self.volumes.presence.record_stop(&replica, volumes).await;
                 if let Ok(stopped) = self.member.state().replica(&replica) {
                     self.archiver.save_run(stopped, &container_id).await;
                 }
@@ -256,6 +258,8 @@ impl ReplicaTasks {
             }
         }
         containers::data::prepare(&member.state(), wanted, &mut request)?;
+        self.check_disks(wanted)?;
+        self.volumes.presence.record_start(&named);
         if existing.is_none() {
             let volumes = &self.volumes;
             without_deadline(
@@ -446,6 +450,17 @@ impl ReplicaTasks {
                     });
             }
         }
+    }
+
+    fn check_disks(&self, wanted: &DesiredReplica) -> Result<(), RuntimeError> {
+        let state = self.member.state();
+
+        for directory in host_disks::directories(&state, &wanted.deployment, &wanted.replica) {
+            if let Some(mount_point) = self.system.mount_point(&directory.path) {
+                self.volumes.presence.check_disk(&directory, &mount_point)?;
+            }
+        }
+        Ok(())
     }
 
     /// Checks host access locally. Only this node can resolve its symlinks, and it does not trust

@@ -154,7 +154,12 @@ impl Copier {
 
     /// Fails if a volume has vanished, even if an empty one has taken its name.
     pub(super) async fn require_present(&self, task: &CopyTask) -> CopyResult {
-        match self.volumes.presence.first_lost(&volume_ids(task)).await? {
+        match self
+            .volumes
+            .presence
+            .first_without_data(&volume_ids(task))
+            .await?
+        {
             Some(volume) => Err(CopyError::Failed(format!("volume {volume} is missing"))),
             None => Ok(()),
         }

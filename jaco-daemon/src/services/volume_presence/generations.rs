@@ -106,6 +106,7 @@ impl VolumePresence {
         }
 
         self.witnesses.read_marks.lock().insert(id.1.clone());
+        self.record_files(id, None).await;
         Ok(())
     }
 

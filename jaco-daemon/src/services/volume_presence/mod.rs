@@ -1,6 +1,7 @@
 //! Checks that this node's volumes still exist and whose they are. See
 //! `jaco_core::volumes::presence`.
 
+mod contents;
 mod generations;
 mod witnesses;
 
@@ -16,17 +17,16 @@ use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::owns;
 use jaco_core::volumes::places::VolumePlace;
 use jaco_core::volumes::presence::{
-    Presence, VolumeLedger, assigned, had_data_at, is_incomplete, is_missing_on, is_mount_point,
-    was_created,
+    Presence, VolumeLedger, assigned, is_incomplete, is_missing_on, is_mount_point, was_created,
 };
 use jaco_core::volumes::tasks::{IncomingVolume, incoming};
 use parking_lot::Mutex;
+use witnesses::Witnesses;
 
 use super::durable_file::DurableFile;
 use super::snapshot_store::StoreService;
 use super::volume_locks::VolumeLocks;
 use crate::member::LocalMember;
-use witnesses::Witnesses;
 
 /// The file in the data directory that holds the ledger.
 const LEDGER: &str = "seen-volumes.json";
@@ -161,6 +161,17 @@ impl VolumePresence {
             checked.remove(name);
             self.witnesses.read_marks.lock().remove(name);
         }
+    }
+
+    /// Returns the first volume that is gone, also if only its files are.
+    pub(crate) async fn first_without_data(
+        &self,
+        volumes: &[OwnedVolume],
+    ) -> Result<Option<String>, RuntimeError> {
+        for (_, name) in volumes {
+            self.checked.lock().remove(name);
+        }
+        self.first_lost(volumes).await
     }
 
     /// Records that a start or a copy has failed on these volumes.
@@ -358,7 +369,9 @@ impl VolumePresence {
         }
 
         if !self.checked.lock().contains(&id.1)
-            && let Some(had_data_at) = had_data_at(&self.member.state(), &self.member.name, id)
+            && let Some(had_data_at) = self.ledger.read(|ledger| {
+                ledger.files_known_until(&self.member.state(), &self.member.name, id)
+            })
             && let Some(empty_since) = self.store.empty_since(&id.1).await?
             && is_mount_point(empty_since, had_data_at)
         {
