@@ -1,7 +1,7 @@
 //! JACO's adapters: one module per technology, behind the ports of `jaco-core`.
 //!
 //! No adapter depends on another. They share three modules, which depend on no adapter:
-//! [`transport`] (TLS, HTTP, generated messages), [`system`] (clock, randomness) and `command`.
+//! [`transport`] (TLS, HTTP, generated messages), [`system`] (clock, randomness, kernel) and `command`.
 //!
 //! Nodes run on Linux. On other systems, only the adapters that the CLI needs are built.
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
@@ -33,8 +33,6 @@ pub mod log_archive;
 pub mod mail;
 #[cfg(target_os = "linux")]
 pub mod metrics;
-#[cfg(target_os = "linux")]
-mod mount_table;
 #[cfg(target_os = "linux")]
 pub mod netlink;
 #[cfg(target_os = "linux")]

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use bollard::models::Volume;
 
-use crate::mount_table::{self, mount_of};
+use crate::system::mount_table::{self, mount_of};
 
 const DISKS_BY_UUID: &str = "/dev/disk/by-uuid";
 

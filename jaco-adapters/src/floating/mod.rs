@@ -1,7 +1,6 @@
 //! Implements the `FloatingAddress` port with netlink, and announces on the link or through a hook.
 
 mod hook;
-mod neighbours;
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -18,6 +17,7 @@ use rtnetlink::packet_route::address::{
 };
 use rtnetlink::packet_route::link::LinkFlags;
 
+use crate::system::neighbours;
 use crate::transport::links::{Links, code, failed, io_failed, is_floating, own_address};
 
 /// A floating address on a Linux host.

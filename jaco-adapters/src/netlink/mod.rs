@@ -4,8 +4,6 @@
 mod engine_rules;
 mod interfaces;
 
-pub use interfaces::interfaces;
-
 use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;
@@ -13,12 +11,18 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use futures::TryStreamExt;
+pub use interfaces::interfaces;
+use jaco_core::cluster::addresses::gateway;
 use jaco_core::network::bridges::EngineChain;
 use jaco_core::network::mesh::{EngineRule, INTERFACE};
+use jaco_core::network::stand_ins;
 use jaco_core::ports::{HostError, HostNetwork};
+use nix::ifaddrs::getifaddrs;
+use nix::net::if_::if_nametoindex;
 use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteScope};
 
+use crate::system::neighbours;
 use crate::transport::links::{Links, code, failed, io_failed, mtu};
 
 /// Directory of the kernel's IPv4 sysctls.
@@ -52,7 +56,13 @@ impl HostNetwork for LinuxNetwork {
         let index = links.existing(INTERFACE).await?;
         let route = route(to, index).pref_source(source).build();
         let added = links.handle.route().add(route).replace().execute().await;
-        added.map_err(|error| failed(&error))
+        added.map_err(|error| failed(&error))?;
+
+        // Without this, the containers that knew the address only need some seconds longer.
+        if let Err(error) = announce_on_bridge(to) {
+            tracing::debug!(subsystem = "mesh", %to, %error, "failed to announce address");
+        }
+        Ok(())
     }
 
     async fn remove_route(&self, to: Ipv4Addr) -> Result<(), HostError> {
@@ -104,6 +114,23 @@ impl HostNetwork for LinuxNetwork {
         set(&format!("conf/{INTERFACE}/rp_filter"), "2")?;
         engine_rules::ensure(engine_rules).await
     }
+}
+
+/// Points the ARP caches of this host's containers to their bridge. They may still have the MAC
+/// address of a local container that had `address` before.
+fn announce_on_bridge(address: Ipv4Addr) -> io::Result<()> {
+    let bridge = getifaddrs()?.find(|interface| {
+        let own = interface
+            .address
+            .and_then(|own| Some(own.as_sockaddr_in()?.ip()));
+        own == Some(gateway(address))
+            && interface.interface_name.starts_with("jaco-")
+            && interface.interface_name != stand_ins::INTERFACE
+    });
+
+    bridge.map_or(Ok(()), |bridge| {
+        neighbours::announce(if_nametoindex(&*bridge.interface_name)?, address.into())
+    })
 }
 
 /// Returns true if the kernel module `br_netfilter` is loaded or built in.

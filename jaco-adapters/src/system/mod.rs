@@ -5,6 +5,10 @@ mod linux;
 #[cfg(target_os = "linux")]
 pub mod manager;
 #[cfg(target_os = "linux")]
+pub(crate) mod mount_table;
+#[cfg(target_os = "linux")]
+pub(crate) mod neighbours;
+#[cfg(target_os = "linux")]
 mod sockets;
 #[cfg(target_os = "linux")]
 pub(crate) mod turns;

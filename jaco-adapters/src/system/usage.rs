@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use jaco_core::node::health::usage::{self, Counters};
 use jaco_core::ports::SystemProbe;
 
-use crate::mount_table;
+use super::mount_table;
 
 /// The host's usage counters. If the daemon's root cgroup is not the real root, as when the host is
 /// itself a container, that cgroup represents the host. Otherwise the counters come from `/proc`.

@@ -28,7 +28,7 @@ pub(crate) fn requests(
 ) -> Vec<PageRequest> {
     let upstreams = DeploymentUpstreams::of(state, leader, deployment);
 
-    failing_routes::open_routes(deployment)
+    failing_routes::running_routes(deployment)
         .filter(|route| has_front_page(deployment, route))
         .filter(|route| !failing_routes::serves_clients(state, deployment, route))
         .filter_map(|route| {

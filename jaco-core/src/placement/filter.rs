@@ -18,6 +18,8 @@ pub enum Rejection {
     CoLocation(String),
     /// The replica's data is on these other nodes.
     DataElsewhere(String),
+    /// The deployment that owns this external volume has its data on another node.
+    LacksVolume(String),
     Cpu {
         wanted: u64,
         free: u64,
@@ -58,6 +60,7 @@ impl fmt::Display for Rejection {
             }
             Rejection::CoLocation(with) => write!(f, "has no replica of \"{with}\""),
             Rejection::DataElsewhere(nodes) => write!(f, "its data is on {nodes}"),
+            Rejection::LacksVolume(name) => write!(f, "does not have the current data of {name}"),
             Rejection::Cpu { wanted, free } => {
                 write!(f, "has {free} millicores of CPU free, {wanted} needed")
             }

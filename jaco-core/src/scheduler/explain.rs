@@ -95,6 +95,16 @@ pub(crate) fn no_node(
         verdicts.retain(|(node, _)| *node == replica.node);
     }
 
+    for (volume, _) in deployment.spec().host_mounts(service) {
+        for node in
+            cluster::queries::host_data::without_owners_data(state, &deployment.name, &volume)
+        {
+            if let Some((_, rejection)) = verdicts.iter_mut().find(|(own, _)| own == node) {
+                rejection.get_or_insert_with(|| Rejection::LacksVolume(volume.clone()));
+            }
+        }
+    }
+
     let cause = pending(state, deployment, name, service);
     cause
         .or_else(|| rejected_everywhere(&verdicts, name))

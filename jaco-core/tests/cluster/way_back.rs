@@ -1,5 +1,6 @@
 //! Every way back is one entry, and keeps the current protection.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::use_cases::way_back::plan;
 use jaco_testkit::builders::Cluster;
 
-use crate::support::updates::{act, run, serving};
+use crate::support::updates::{WaitOutcome, act, end_hook, outcome, run, serving};
 use crate::support::{JACO, Project, lines, shop};
 
 const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80}]";
@@ -392,4 +393,38 @@ fn removed_service_does_not_reopen_unasked() {
             plan(&cluster.state, &order).unwrap();
         }
     }
+}
+
+const MIGRATING: &str = "
+services:
+  web: {image: 'app:TAG', environment: {KEY: '${KEY}'}, pre_start: [{command: [migrate]}]}
+  db: {image: db, volumes: ['db:/db']}
+volumes: {db: {}}
+";
+
+#[test]
+fn failed_migration_with_a_new_key_leaves_the_old_replicas() {
+    let mut cluster = Cluster::of(3);
+    for (tag, key, end) in [
+        ("1", "good", ReplicaState::Completed),
+        ("2", "typo", ReplicaState::Failed),
+    ] {
+        apply_files(&mut cluster, "", &MIGRATING.replace("TAG", tag), key);
+        run(&mut cluster);
+        end_hook(&mut cluster, end);
+    }
+
+    assert_matches!(outcome(&cluster), WaitOutcome::Stuck(why) if why.contains("variable KEY"));
+    let web = shop::replicas(&cluster, "web");
+    assert!(
+        web.iter()
+            .any(|replica| replica.is_serving() && replica.revision == 1)
+    );
+
+    act(&mut cluster, UpdateAction::Abort).unwrap();
+    assert_eq!(serving(&cluster, "web"), ["app:1"]);
+    assert_eq!(
+        spec(&cluster).services["web"].container.environment["KEY"],
+        "typo"
+    );
 }

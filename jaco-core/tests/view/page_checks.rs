@@ -1,7 +1,9 @@
 //! Going back is judged by the front pages, also on a site without traffic.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::health::doctor::diagnose;
 use jaco_core::ingress::certs::Probed;
@@ -135,4 +137,15 @@ fn only_routes_with_a_plain_front_page_are_requested() {
         Site::rolled_back(routes).answer(200, 1),
         ["a.test/api", "b.test/"]
     );
+}
+
+#[test]
+fn maintenance_does_not_hide_a_failing_page() {
+    let mut site = Site::rolled_back(ROUTE);
+    let shop = Arc::make_mut(&mut site.cluster.state.deployments["shop"]);
+    shop.maintenance = Some(Maintenance::default());
+
+    site.answer(500, 31);
+    assert!(matches!(site.outcome(), Some(RevisionOutcome::Blocked(_))));
+    assert!(site.is_reported());
 }

@@ -1,5 +1,6 @@
 //! The snapshot before an update, and the rollback that restores it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::cluster::backup::destination::Destination;
@@ -22,7 +23,7 @@ use crate::support::copies::{VOLUME, complete, report, set_store, snapshot, tran
 use crate::support::updates::{
     WaitOutcome, act, deployed, details, end_hook, hooks, outcome, run, serving, update,
 };
-use crate::support::{shop, texts};
+use crate::support::{JACO, Project, shop, texts};
 
 pub(super) const SETTINGS: &str = "backup: {schedule: '0 0 1 1 *', on_update: true}";
 pub(super) const COMPOSE: &str = "
@@ -104,6 +105,43 @@ fn rollback_restores_the_data_between_the_two_versions() {
     assert!(hooks(&cluster).is_empty());
     back_up(&mut cluster, "again", u64::MAX);
     assert_eq!(hooks(&cluster).len(), 1, "the undone migration runs again");
+}
+
+#[test]
+fn data_rollback_does_not_pass_over_a_release_unasked() {
+    let mut cluster = migrated();
+    update(&mut cluster, &SETTINGS.replace("true", "false"), COMPOSE, 3);
+    end_hook(&mut cluster, Completed);
+
+    let refused = cluster.apply(shop::rollback(RollbackScope::Data, None));
+    assert!(refused.unwrap_err().message.contains("`--to 1`"));
+    undo(&mut cluster, 1).unwrap();
+}
+
+#[test]
+fn data_rollback_does_not_just_drop_the_writes_since_a_new_key() {
+    let compose = COMPOSE.replace("pre_start", "environment: {KEY: '${KEY}'}, pre_start");
+    let mut cluster = Cluster::of(3);
+    set_store(&mut cluster);
+
+    for (tag, key) in [("1", "old"), ("2", "old"), ("2", "new")] {
+        let resolved = Project::default()
+            .file(".env", &format!("KEY={key}"))
+            .resolve(&format!("{JACO}{SETTINGS}"), &compose.replace("TAG", tag));
+        cluster.must(Command::Apply {
+            bundle: Arc::new(resolved.bundle.unwrap()),
+            spec: Arc::new(resolved.spec.unwrap()),
+            origin: ApplyOrigin::Files,
+        });
+        run(&mut cluster);
+        if tag == "2" {
+            back_up(&mut cluster, key, u64::MAX);
+        }
+        end_hook(&mut cluster, Completed);
+    }
+
+    let refused = cluster.apply(shop::rollback(RollbackScope::Data, None));
+    assert!(refused.unwrap_err().message.contains("`--to 1`"));
 }
 
 #[test]

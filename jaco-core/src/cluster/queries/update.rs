@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::cluster::deployment::{Deployment, Replica, ReplicaState, Revision};
+use crate::cluster::deployment::{Deployment, Replica, ReplicaState, Revision, RevisionCause};
 use crate::cluster::releases::ReleaseEntry;
 use crate::cluster::rollout::Rollout;
 use crate::cluster::update::{DataStage, HookRun, OpenStage, UpdateRecord};
@@ -273,9 +273,16 @@ impl Deployment {
         data.any(|data| data.is_restore && data.is_running())
     }
 
-    /// Returns true if the current revision undoes a failed update. It has no alternative.
-    fn is_reverting(&self) -> bool {
-        self.is_rolled_back() && self.release().entry == ReleaseEntry::Reverted
+    /// Returns true if the current revision undoes a failed update, and gives a service the very
+    /// containers that it had. That has no alternative.
+    fn is_reverting(&self, name: &ServiceName) -> bool {
+        let RevisionCause::Rollback(to) = self.revision().cause else {
+            return false;
+        };
+        let restored = self.revisions.get(&to);
+
+        self.release().entry == ReleaseEntry::Reverted
+            && restored.is_none_or(|old| !self.spec().changes_service(&old.spec, name))
     }
 
     /// Returns the services whose rollout fails on too many error responses.
@@ -288,7 +295,7 @@ impl Deployment {
 
             rollout.is_moving()
                 && !rollout.restarts
-                && !self.is_reverting()
+                && !self.is_reverting(name)
                 && !self.spec().routes.is_empty()
                 && self.spec().services.get(*name).is_some_and(is_wanted)
         });

@@ -106,7 +106,14 @@ fn run(state: &mut ClusterState, step: &Step) {
             service,
             started_at,
             cause,
-        } => reverts::run(state, deployment, service, *started_at, cause),
+        } => reverts::run(
+            state,
+            deployment,
+            service,
+            *started_at,
+            cause,
+            reverts::RevertTrigger::Failure,
+        ),
         Step::Stop {
             deployment,
             replica,

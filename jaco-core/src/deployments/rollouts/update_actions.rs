@@ -1,6 +1,5 @@
 //! Applies `jaco rollout promote` and `jaco rollout abort`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{lifecycle as rollouts, updates};
@@ -16,7 +15,6 @@ use crate::deployments::decide::{deploy, releases, source_drift};
 use crate::deployments::way_back::reverts;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, ServiceName};
-use crate::ingress::decide::page_checks;
 
 pub(crate) fn run(
     state: &mut ClusterState,
@@ -136,13 +134,20 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
     open.sort();
     for (_, service, started_at) in open {
         if state.deployment(name)?.current == deployment.current {
-            reverts::run(state, name, &service, started_at, &Cause::plain(&reason));
+            let cause = Cause::plain(&reason);
+            reverts::run(
+                state,
+                name,
+                &service,
+                started_at,
+                &cause,
+                reverts::RevertTrigger::Abort,
+            );
         }
     }
 
     if state.deployment(name)?.current != deployment.current {
         source_drift::after_manual_rollback(state, name);
-        page_checks::begin(state, name, BTreeSet::new());
         if state.deployment(name)?.release().files != deployment.release().files {
             releases::hold_updates(state, name, true);
         }

@@ -3,11 +3,12 @@
 //! Only the release goes back. Scales, stops and all protection stay as they are, and so does the
 //! image of a database that has run on it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::forward::RestoredFiles;
 use crate::access::entry::EntryCaller;
-use crate::cluster::deployment::{Cause, Deployment, Revision, RevisionCause};
+use crate::cluster::deployment::{Cause, Deployment, ReplicaState, Revision, RevisionCause};
 use crate::cluster::files::bind_secrets;
 use crate::cluster::resizing::ResizedSpec;
 use crate::cluster::rights::Rights;
@@ -16,17 +17,27 @@ use crate::cluster::state::ClusterState;
 use crate::deployments::decide::commit_log;
 use crate::deployments::decide::deploy::{check_conflicts, create_revision};
 use crate::deployments::rollouts::lifecycle as rollouts;
-use crate::id::{DeploymentName, ServiceName};
+use crate::id::{DeploymentName, HookKind, ServiceName};
+use crate::ingress::decide::page_checks;
 use crate::manifest::Bundle;
 use crate::manifest::kept::KeptValue;
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
 use crate::volumes::decide::hooks;
 
+/// The reason for going back.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RevertTrigger {
+    Failure,
+    Abort,
+}
+
 /// The revision that takes the place of a failed one.
 struct RevertTarget {
     bundle: Arc<Bundle>,
     resized: ResizedSpec,
+    /// True if the old code gets values with which it has never run.
+    is_untried: bool,
 }
 
 /// Reverts all services. Pauses the rollout instead if there is nothing safe to return to.
@@ -36,6 +47,7 @@ pub(crate) fn run(
     service: &ServiceName,
     started_at: Timestamp,
     cause: &Cause,
+    trigger: RevertTrigger,
 ) {
     let Some(from) = rollouts::moving(state, name, service, started_at).map(|rollout| rollout.from)
     else {
@@ -48,14 +60,19 @@ pub(crate) fn run(
         .revisions
         .get(&from)
         .filter(|_| from != deployment.current)
-        && let Some(target) = target(state, &deployment, healthy, &mut cause)
+        && let Some(target) = target(state, &deployment, healthy, &mut cause, trigger)
     {
         let mut tried = state.clone();
         if let Some(failed) = rollouts::moving(&mut tried, name, service, started_at) {
             failed.cause = Some(cause.clone());
         }
+        let needs_check = target.is_untried || trigger == RevertTrigger::Abort;
         if restore(&mut tried, healthy, target, &cause).is_some() {
             *state = tried;
+            if needs_check {
+                page_checks::begin(state, name, BTreeSet::new());
+            }
+
             let culprit = cause.culprit().unwrap_or_else(|| service.clone());
             commit_log::after_revert(state, &deployment, &format!("{culprit}: {}", cause.message));
             return;
@@ -110,6 +127,7 @@ fn target(
     deployment: &Deployment,
     healthy: &Revision,
     cause: &mut Cause,
+    trigger: RevertTrigger,
 ) -> Option<RevertTarget> {
     let mut resized = ResizedSpec::of(deployment, healthy);
 
@@ -138,21 +156,30 @@ fn target(
     let has_new_value = !files.kept.is_empty();
     files.take_bound(bind_secrets(&state.files, &files.spec));
 
+    let new_values = new_values(&files);
     let has_data_stage = deployment.update().open_data_stage().is_some();
     if (is_operation || has_new_value) && files.spec == *deployment.spec() && !has_data_stage {
-        let is_value = |kept: &KeptValue| {
-            matches!(
-                kept,
-                KeptValue::Secret(_) | KeptValue::Variable(_) | KeptValue::File(_)
-            )
-        };
-        if files.kept.iter().any(is_value) {
+        if !new_values.is_empty() {
             cause.message +=
                 "; secrets and variables are never rolled back, so set a value that works";
             if !hooks::awaiting_retry(deployment).is_empty() {
                 cause.message += ", or the same one to retry";
             }
         }
+        return None;
+    }
+
+    // The old replicas still work. Their replacements would not, if a new password is wrong.
+    let is_untried = !new_values.is_empty();
+    if trigger == RevertTrigger::Failure
+        && is_untried
+        && failed_migrations(deployment).any(|name| files.spec.changes_service(&healthy.spec, name))
+    {
+        cause.message += &format!(
+            "; the cause may be {new_values}, which a rollback would keep: deploy a value that \
+             works, or run `jaco rollout abort {}` to give it to the old release",
+            deployment.name
+        );
         return None;
     }
 
@@ -179,7 +206,36 @@ fn target(
     Some(RevertTarget {
         bundle: files.bundle,
         resized,
+        is_untried,
     })
+}
+
+/// Lists the secrets and variables that the old release gets in place of its own.
+fn new_values(files: &RestoredFiles) -> String {
+    let values = files.kept.iter().filter(|kept| {
+        matches!(
+            kept,
+            KeptValue::Secret(_) | KeptValue::Variable(_) | KeptValue::File(_)
+        )
+    });
+
+    Vec::from_iter(values.map(ToString::to_string)).join(" or ")
+}
+
+/// Returns the services whose `pre_start` has failed, and the failed jobs that others wait for.
+fn failed_migrations(deployment: &Deployment) -> impl Iterator<Item = &ServiceName> {
+    let steps = deployment
+        .update()
+        .hooks
+        .iter()
+        .filter(|run| run.kind == HookKind::PreStart && matches!(run.outcome, Some(Err(_))));
+    let jobs = deployment.replicas.values().filter(|job| {
+        job.state() == ReplicaState::Failed && deployment.spec().is_migration_job(&job.service)
+    });
+
+    steps
+        .map(|run| &run.service)
+        .chain(jobs.map(|job| &job.service))
 }
 
 /// Returns the databases that have run on another image than that of `healthy` since then.

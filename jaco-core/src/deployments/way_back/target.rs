@@ -12,6 +12,7 @@ use crate::cluster::queries::kept_data::keeps_data;
 use crate::cluster::releases::ServiceSizes;
 use crate::cluster::resizing::ResizedSpec;
 use crate::cluster::restore_options::RestoreOptions;
+use crate::cluster::update::DataStage;
 use crate::cluster::volume_copies::Transfer;
 use crate::cluster::way_back::{
     RollbackOrder, RollbackScope, RollbackTarget, SavedFile, SavedRelease,
@@ -143,7 +144,16 @@ fn choose(
 
     Ok(match (scope, to) {
         (_, Some(to)) => (scope, to),
-        (RollbackScope::Data, None) => (scope, undo::target(deployment, None)?.base),
+        (RollbackScope::Data, None) => {
+            let base = undo::target(deployment, None)?.base;
+            let restored = deployment.release_of(base).release;
+
+            if let Some(skipped) = record.earlier_code.filter(|previous| *previous > restored) {
+                let reason = format!("the data of release {skipped} was not saved");
+                return Err(choose_snapshot(deployment, &reason));
+            }
+            (scope, base)
+        }
         // Then a release that differs only in its variables is a way back too.
         _ if order.terms.takes_old_values => (
             RollbackScope::Release,
@@ -185,18 +195,24 @@ fn of_revision(
     // Success would suggest that something has been undone.
     let is_same_release = deployment.release_of(to).release == deployment.release().release;
     let kept = &release.files.kept;
-    if scope != RollbackScope::Data
+    let is_default = matches!(order.target, RollbackTarget::Revision { to: None, .. });
+    let is_chosen_data = scope == RollbackScope::Data && !is_default;
+    if !is_chosen_data
         && !is_same_release
         && !kept.is_empty()
         && release.files.spec == *deployment.spec()
     {
+        let kept = Vec::from_iter(kept.iter().map(ToString::to_string)).join(", ");
+        if scope == RollbackScope::Data {
+            let reason = format!("the last update changed only what a rollback keeps: {kept}");
+            return Err(choose_snapshot(deployment, &reason));
+        }
+
         let earlier = first_served(deployment, [target.release.earlier_code, None]).ok();
-        let is_default = matches!(order.target, RollbackTarget::Revision { to: None, .. });
         if let Some(earlier) = earlier.filter(|earlier| is_default && *earlier < to) {
             return of_revision(state, deployment, order, scope, earlier);
         }
 
-        let kept = Vec::from_iter(kept.iter().map(ToString::to_string)).join(", ");
         let message = format!(
             "revision {to} differs only in what a rollback keeps: {kept}; name one with other code \
              in --to, or pass --old-values to take that back"
@@ -204,6 +220,17 @@ fn of_revision(
         return Err(no_previous_revision(deployment, message));
     }
     Ok(release)
+}
+
+/// Returns the error for a data rollback whose newest snapshot does not undo the last update.
+fn choose_snapshot(deployment: &Deployment, reason: &str) -> Error {
+    let choices = deployment.undo_points().map(|point| {
+        let DataStage { base, revision, .. } = point.data;
+        format!("`--to {base}` for the data from before revision {revision}")
+    });
+
+    let message = format!("{reason}; pass {}", Vec::from_iter(choices).join(", or "));
+    no_previous_revision(deployment, message)
 }
 
 fn of_deleted(state: &ClusterState, order: &RollbackOrder) -> Result<RestoredRelease, Error> {

@@ -147,12 +147,16 @@ pub(crate) fn unconfirmed<'a>(
 
 /// Returns the routes that should answer. Errors during maintenance or a stop are intended.
 pub(crate) fn open_routes(deployment: &Deployment) -> impl Iterator<Item = &RouteSpec> {
+    running_routes(deployment).filter(|_| deployment.maintenance.is_none())
+}
+
+/// Returns the routes whose replicas should answer, also behind a page for maintenance.
+pub(crate) fn running_routes(deployment: &Deployment) -> impl Iterator<Item = &RouteSpec> {
     let spec = deployment.spec();
-    let is_open = !deployment.deleting && deployment.maintenance.is_none();
 
     spec.routes.iter().filter(move |route| {
         let service = spec.services.get(&route.service);
-        is_open && !service.is_some_and(is_stopped)
+        !deployment.deleting && !service.is_some_and(is_stopped)
     })
 }
 

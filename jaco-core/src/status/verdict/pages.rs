@@ -1,6 +1,6 @@
 //! Reports the check of front pages after going back.
 
-use super::model::{ConditionKind, DeploymentCondition};
+use super::model::{ConditionKind, DeploymentCondition, Severity};
 use crate::cluster::deployment::Deployment;
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::page_check::PageCheck;
@@ -20,7 +20,7 @@ pub(super) fn conditions(
     };
 
     if !check.failures.is_empty() {
-        return failing_routes::open_routes(deployment)
+        return failing_routes::running_routes(deployment)
             .filter_map(|route| failure(deployment, check, route))
             .collect();
     }
@@ -57,6 +57,10 @@ fn failure(
     let label = failing_routes::label(route);
     let mut condition = DeploymentCondition::new(ConditionKind::PageFailing, &label, message);
     let topic = Topic::of(ProblemKind::RouteFailing, &address);
+    if deployment.maintenance.is_some() {
+        condition.severity = Severity::Failure;
+    }
+
     condition.report_as(topic, condition.sentence(), advice);
     Some(condition)
 }

@@ -19,7 +19,7 @@ const HOP_LIMIT: u8 = 255;
 const ADVERTISEMENT: u8 = 136;
 
 /// Announces that `address` is at the interface `index`.
-pub(super) fn announce(index: u32, address: IpAddr) -> io::Result<()> {
+pub(crate) fn announce(index: u32, address: IpAddr) -> io::Result<()> {
     let (link, hardware) = ethernet(index)?;
     let frame = match address {
         IpAddr::V4(address) => arp_request(hardware, address, address),
@@ -32,7 +32,7 @@ pub(super) fn announce(index: u32, address: IpAddr) -> io::Result<()> {
 }
 
 /// Returns the hardware address of a neighbour of the interface `index` that has `address`.
-pub(super) async fn probe(index: u32, address: IpAddr) -> io::Result<Option<String>> {
+pub(crate) async fn probe(index: u32, address: IpAddr) -> io::Result<Option<String>> {
     let (link, hardware) = ethernet(index)?;
     let question = match address {
         IpAddr::V4(address) => arp_request(hardware, Ipv4Addr::UNSPECIFIED, address),
