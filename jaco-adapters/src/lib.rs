@@ -1,7 +1,7 @@
 //! JACO's adapters: one module per technology, behind the ports of `jaco-core`.
 //!
 //! No adapter depends on another. They share three modules, which depend on no adapter:
-//! [`transport`] (TLS, HTTP, generated messages), [`system`] (clock, randomness, kernel) and `command`.
+//! [`transport`] (TLS, HTTP, generated messages), [`system`] (clock, kernel) and `command`.
 //!
 //! Nodes run on Linux. On other systems, only the adapters that the CLI needs are built.
 #![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]

@@ -250,6 +250,16 @@ impl Deployment {
             .any(|rollout| rollout.is_moving() && rollout.is_rollback)
     }
 
+    /// Returns the check of the front pages, unless that waits for a stopped service.
+    pub(crate) fn open_page_check(&self) -> Option<&PageCheck> {
+        self.page_check.as_ref().filter(|check| !check.is_deferred)
+    }
+
+    /// Returns true for a replica that has run in the last healthy revision, and is to be replaced.
+    pub(crate) fn is_proven(&self, replica: &Replica) -> bool {
+        Some(replica.revision) <= self.ran_whole && replica.revision != self.current
+    }
+
     /// Returns the revision before the current one, if it is still kept.
     pub fn previous(&self) -> Option<u64> {
         self.revisions

@@ -18,6 +18,8 @@ pub(crate) struct PageCheck {
     pub(crate) failures: PageFailures,
     /// The services whose secrets or variables are newer than their restored data.
     pub(crate) rotated: BTreeSet<ServiceName>,
+    /// True if only the pages of stopped services remain. The next revision checks those.
+    pub(crate) is_deferred: bool,
 }
 
 impl PageCheck {
@@ -26,6 +28,7 @@ impl PageCheck {
             basis,
             failures: PageFailures::new(),
             rotated,
+            is_deferred: false,
         }
     }
 }

@@ -191,6 +191,8 @@ pub struct Cause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CauseKind {
+    /// The new version of a rollout answers with errors.
+    FailedResponses,
     /// The container became unhealthy without ever being healthy.
     NeverHealthy,
     /// The container ran until its host went down.

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::cluster::deployment::{Deployment, Replica};
+use crate::cluster::deployment::{CauseKind, Deployment, Replica};
 use crate::cluster::queries::stranded::{is_avoided, is_last_resort};
 use crate::cluster::queries::succession::successor;
-use crate::cluster::rollout::Rollout;
+use crate::cluster::rollout::{Rollout, RolloutStatus};
 use crate::cluster::state::ClusterState;
 use crate::id::{Domain, NodeName, ReplicaId, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, Protocol};
@@ -154,6 +154,7 @@ impl<'a> DeploymentUpstreams<'a> {
             (replica.is_serving() || is_last_resort(self.state, self.deployment, replica))
                 && mesh::reaches(self.state, self.node, &replica.node)
                 && !is_avoided(self.state, self.deployment, replica)
+                && !is_rejected(self.deployment, replica)
                 && (matches!(frontend, Some(Frontend::Route(..)))
                     || !self.canaries.contains(&replica.id))
         };
@@ -178,6 +179,20 @@ impl<'a> DeploymentUpstreams<'a> {
             local: replica.node == *self.node,
         })
     }
+}
+
+/// Returns true for a replica whose errors have paused its rollout, while a proven one serves.
+fn is_rejected(deployment: &Deployment, replica: &Replica) -> bool {
+    let rollout = deployment.rollouts.get(&replica.service);
+    let cause = rollout
+        .filter(|rollout| rollout.status == RolloutStatus::Paused)
+        .and_then(|rollout| rollout.cause.as_ref());
+
+    cause.is_some_and(|cause| cause.kind == Some(CauseKind::FailedResponses))
+        && !deployment.is_proven(replica)
+        && deployment
+            .replicas_of(&replica.service)
+            .any(|old| old.is_serving() && deployment.is_proven(old))
 }
 
 /// Returns the revision whose services share their frontends during `rollout`.

@@ -14,7 +14,7 @@ use crate::cluster::page_check::PageFailures;
 use crate::cluster::state::ClusterState;
 use crate::id::{DeploymentName, NodeName};
 use crate::ingress::certs::Probed;
-use crate::ingress::front_pages::{PageRequest, requests};
+use crate::ingress::front_pages::{PageRequest, requests, server_error};
 use crate::time::Timestamp;
 
 /// The interval between the requests of an open check.
@@ -23,8 +23,6 @@ pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// The interval between the requests for a page whose failure has been recorded.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// The statuses of a failing application. 501 and 505 only reject the request.
-const SERVER_ERRORS: [u16; 4] = [500, 502, 503, 504];
 
 /// The leader's times for the open checks, by deployment and basis.
 #[derive(Debug, Default)]
@@ -58,7 +56,7 @@ impl PageChecker {
         let mut rounds = Vec::new();
 
         for (name, deployment) in &state.deployments {
-            let Some(check) = &deployment.page_check else {
+            let Some(check) = deployment.open_page_check() else {
                 continue;
             };
             if state.volume_copies.has_transfer(name) || !change::is_complete(state, deployment) {
@@ -104,12 +102,7 @@ impl PageRound {
             .requests
             .into_iter()
             .zip(answers)
-            .filter_map(|(request, answer)| match answer {
-                Probed::Answered { status, .. } if SERVER_ERRORS.contains(status) => {
-                    Some((request.route, *status))
-                }
-                _ => None,
-            })
+            .filter_map(|(request, answer)| Some((request.route, server_error(answer)?)))
             .collect();
 
         let is_news = failures.is_empty() || self.is_final && failures != self.recorded;

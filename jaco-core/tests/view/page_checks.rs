@@ -7,14 +7,17 @@ use jaco_core::cluster::deployment::Maintenance;
 use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::health::doctor::diagnose;
 use jaco_core::ingress::certs::Probed;
+use jaco_core::ingress::table;
 use jaco_core::ports::consensus::ConsensusStatus;
+use jaco_core::scheduler::judge::ResponseJudge;
+use jaco_core::scheduler::plan;
 use jaco_core::status::overview::report;
 use jaco_core::status::page_checks::{CHECK_INTERVAL, PageChecker};
 use jaco_core::status::waiting::{RevisionOutcome, RevisionWait};
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop;
-use crate::support::updates::{deployed, run, update};
+use crate::support::updates::{deployed, run, run_nodes, update};
 
 const ROUTE: &str = "routes: [{domain: shop.test, service: web, port: 80, tls: off}]";
 const COMPOSE: &str = "services: {web: {image: 'app:TAG'}}";
@@ -148,4 +151,56 @@ fn maintenance_does_not_hide_a_failing_page() {
     site.answer(500, 31);
     assert!(matches!(site.outcome(), Some(RevisionOutcome::Blocked(_))));
     assert!(site.is_reported());
+}
+
+#[test]
+fn page_of_a_stopped_service_is_checked_at_its_start() {
+    let mut site = Site::rolled_back(ROUTE);
+    site.cluster.must(shop::scale("web", 0));
+    run(&mut site.cluster);
+    assert!(site.answer(500, 31).is_empty());
+    assert_eq!(site.outcome(), Some(RevisionOutcome::Complete));
+
+    site.cluster.must(shop::scale("web", 1));
+    run(&mut site.cluster);
+    site.answer(500, 31);
+    assert!(site.is_reported());
+}
+
+/// Rolls back without traffic, and returns the revisions that then get the requests.
+fn judged_rollback(old_status: u16, new_status: u16) -> Vec<u64> {
+    let mut cluster = deployed(ROUTE, COMPOSE);
+    update(&mut cluster, ROUTE, COMPOSE, 2);
+    cluster.must(shop::rollback(RollbackScope::Release, None));
+    let mut judge = ResponseJudge::default();
+    let answers = [old_status, new_status].map(|status| Probed::Answered {
+        status,
+        body: String::new(),
+    });
+
+    for _ in 0..60 {
+        let (state, now) = (&cluster.state, cluster.now);
+        judge.record(state, &[], now);
+        for comparison in judge.due_comparisons(state, &"n1".into(), now) {
+            judge.record_comparison(&comparison, &answers, now);
+        }
+
+        let steps = judge.review(state, plan(state, now), now);
+        cluster.execute(steps);
+        run_nodes(&mut cluster);
+    }
+
+    let table = table(&cluster.state, &"n1".into());
+    let upstreams = table.find("shop.test", "/").unwrap().upstreams.iter();
+    let replicas = &cluster.state.deployments["shop"].replicas;
+    upstreams
+        .map(|upstream| replicas[&upstream.replica].revision)
+        .collect()
+}
+
+#[test]
+fn working_replica_stays_if_its_replacement_fails() {
+    assert_eq!(judged_rollback(200, 500), [2]);
+    assert_eq!(judged_rollback(200, 200), [3]);
+    assert_eq!(judged_rollback(500, 500), [3]);
 }

@@ -1,12 +1,13 @@
 //! A move interrupts no scheduled run and no request of its deployment.
 
 use jaco_core::cluster::Command;
-use jaco_core::cluster::deployment::Replica;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed, Running};
+use jaco_core::cluster::deployment::{Cause, Replica};
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyStep, TransferStage};
+use jaco_core::error::ErrorCode;
 use jaco_core::ingress::{InFlight, table};
 use jaco_core::scheduler::barrier;
-use jaco_testkit::builders::Cluster;
+use jaco_testkit::builders::{Cluster, seen};
 
 use crate::support::copies::{begin_move, report, succeed_until, transfer, wait};
 use crate::support::shop::{converge, observe, only, running};
@@ -134,6 +135,33 @@ fn move_holds_requests_until_all_services_answer() {
     // The worker was down before the move.
     succeed_until(&mut cluster, None);
     start_database(&mut cluster);
+    assert!(!is_held(&cluster));
+}
+
+#[test]
+fn move_holds_requests_while_a_port_is_closed() {
+    let mut cluster = running(SETTINGS, SHOP);
+    begin_move(&mut cluster, "db");
+    succeed_until(&mut cluster, None);
+    for _ in 0..3 {
+        cluster.schedule();
+    }
+
+    let db = only(&cluster, "db");
+    let mut closed = seen(&db, Running);
+    closed.observation.cause = Some(Cause {
+        code: Some(ErrorCode::PortNotListening),
+        message: String::new(),
+        details: [("ports".to_owned(), "5432".to_owned())].into(),
+        kind: None,
+    });
+    cluster.must(Command::Observe {
+        node: db.node.clone(),
+        observations: vec![closed],
+    });
+    assert!(is_held(&cluster));
+
+    observe(&mut cluster, &db, Running);
     assert!(!is_held(&cluster));
 }
 

@@ -2,7 +2,8 @@
 
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
 use jaco_core::cluster::volume_copies::TransferStage;
-use jaco_core::cluster::way_back::RollbackScope;
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope, RollbackTarget};
+use jaco_core::deployments::way_back::plan::describe;
 use jaco_core::volumes::restores::{RestoreRequest, choose, plan};
 use jaco_core::volumes::snapshots::SnapshotChoice;
 use jaco_core::volumes::store::SnapshotHistory;
@@ -75,6 +76,13 @@ fn rollback_runs_the_job_that_a_restore_has_undone() {
     let chosen = choose(&cluster.state, &history, &request).unwrap();
     let spec = cluster.state.deployments["shop"].spec();
     let restore = plan(&cluster.state, spec, chosen, &request).unwrap();
+    let target = RollbackTarget::Backup {
+        transfers: restore.transfers.clone(),
+        release: None,
+    };
+    let shown = describe(&cluster.state, &RollbackOrder::of("shop".into(), target)).unwrap();
+    assert!(shown.notices[0].to_string().contains("migrate runs again"));
+
     cluster.must(restoring(restore.transfers));
     succeed_until(&mut cluster, None);
 

@@ -197,6 +197,7 @@ fn start_leader_loops(
     let responses = responses::ResponseLoop {
         member: member.clone(),
         ingress: Arc::clone(&node.ports.ingress.proxy),
+        web: Arc::clone(&node.ports.ingress.web),
         dial: Arc::clone(&storage.link.dial),
         evidence: Arc::clone(&evidence),
     };

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::node::Node;
 use jaco_core::ingress::response_samples::ResponseSamples;
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::ports::node_api::Dial;
-use jaco_core::ports::{IngressProxy, NodeApi, NodeError};
-use jaco_core::scheduler::judge::{ResponseJudge, SAMPLE_INTERVAL, sampled_nodes};
+use jaco_core::ports::{IngressProxy, NodeApi, NodeError, WebProbe};
+use jaco_core::scheduler::judge::{PageComparison, ResponseJudge, SAMPLE_INTERVAL, sampled_nodes};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -34,6 +34,7 @@ pub(super) struct SharedEvidence {
 pub(super) struct ResponseLoop {
     pub(super) member: LocalMember,
     pub(super) ingress: Arc<dyn IngressProxy>,
+    pub(super) web: Arc<dyn WebProbe>,
     pub(super) dial: Dial<dyn NodeApi>,
     pub(super) evidence: Arc<SharedEvidence>,
 }
@@ -62,11 +63,35 @@ impl Reconciler for ResponseLoop {
         if self.evidence.judge.lock().record(state, &samples, now) {
             self.evidence.changed.notify_one();
         }
+
+        let due = self
+            .evidence
+            .judge
+            .lock()
+            .due_comparisons(state, &self.member.name, now);
+        join_all(Vec::from_iter(
+            due.iter().map(|comparison| self.compare(comparison)),
+        ))
+        .await;
         Ok(SAMPLE_INTERVAL)
     }
 }
 
 impl ResponseLoop {
+    async fn compare(&self, comparison: &PageComparison) {
+        let [old, new] = [&comparison.old, &comparison.new].map(|request| {
+            self.web
+                .ask_replica(request.replica, &request.authority, &request.target)
+        });
+        let answers: [_; 2] = join(old, new).await.into();
+
+        let now = self.member.clock.now();
+        self.evidence
+            .judge
+            .lock()
+            .record_comparison(comparison, &answers, now);
+    }
+
     async fn collect(&self, node: &Node) -> Option<ResponseSamples> {
         if node.name == self.member.name {
             return Some(self.ingress.take_response_samples());

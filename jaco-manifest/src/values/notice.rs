@@ -471,6 +471,11 @@ pub enum Notice {
          copy, such as a database's password, set the new value there again"
     )]
     NewerSecrets { services: String },
+    #[display(
+        "the migration of {service} runs again, because the data is older; to undo that migration, \
+         use `jaco rollback --data`"
+    )]
+    MigrationRepeats { service: ServiceName },
     #[display("volume {key} has no backup, so it is not restored")]
     VolumeNotRestored { key: String },
     #[display("volume {key} has no backup, and starts empty")]

@@ -25,6 +25,7 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::notice::Notice;
 use crate::status::variables::outdated_notice;
 use crate::time::Timestamp;
+use crate::volumes::decide::migrations;
 
 /// The output of `jaco rollback --dry-run` and `jaco backup restore --dry-run`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -126,6 +127,8 @@ pub fn describe(state: &ClusterState, order: &RollbackOrder) -> Result<RollbackP
     }
 
     let Some(release) = &resolved.release else {
+        plan.notices
+            .extend(repeated_migrations(state, name, &resolved.transfers));
         return Ok(plan);
     };
     let spec = &release.files.spec;
@@ -195,6 +198,38 @@ fn swaps<'a>(
             newer_data,
         }
     })
+}
+
+/// Returns a notice for each migration of the running release that restored data lacks.
+fn repeated_migrations(
+    state: &ClusterState,
+    name: &DeploymentName,
+    transfers: &[Transfer],
+) -> Vec<Notice> {
+    let mut restored = state.clone();
+    for transfer in transfers
+        .iter()
+        .filter(|transfer| transfer.origin.is_none())
+    {
+        migrations::take_marks(&mut restored, transfer);
+    }
+
+    let Some((before, after)) = state
+        .deployments
+        .get(name)
+        .zip(restored.deployments.get(name))
+    else {
+        return Vec::new();
+    };
+    let spec = before.spec();
+    spec.services
+        .iter()
+        .filter(|(name, service)| !service.pre_start.is_empty() || spec.is_migration_job(name))
+        .filter(|(name, _)| before.has_migration(name) && !after.has_migration(name))
+        .map(|(name, _)| Notice::MigrationRepeats {
+            service: name.clone(),
+        })
+        .collect()
 }
 
 /// Adds the differences between the running release and the restored one.

@@ -10,6 +10,7 @@
 //! | worse | is replaced by the service's `failure_action` |
 
 mod before_after;
+mod pages;
 mod side_by_side;
 mod verdict;
 mod window;
@@ -19,16 +20,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::before_after::{BeforeAfter, UpdatePhase};
+pub use self::pages::PageComparison;
+use self::pages::PageTrials;
 use self::side_by_side::SideBySide;
 use self::verdict::ResponseVerdict;
 use super::rollout::Update;
 use crate::cluster::command::{Command, Step};
-use crate::cluster::deployment::{Cause, Deployment};
+use crate::cluster::deployment::{Cause, CauseKind, Deployment};
 use crate::cluster::node::{Node, NodeCondition};
 use crate::cluster::queries::succession::successor;
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
-use crate::id::{DeploymentName, ServiceName};
+use crate::id::{DeploymentName, NodeName, ServiceName};
+use crate::ingress::certs::Probed;
 use crate::ingress::response_samples::{ResponseSamples, ServiceSample};
 use crate::time::Timestamp;
 
@@ -62,6 +66,7 @@ struct Trial {
     delayed_since: Option<Timestamp>,
     /// The start of the final watch of each service without a route.
     watched_since: BTreeMap<ServiceName, Timestamp>,
+    pages: PageTrials,
 }
 
 #[derive(Debug)]
@@ -106,7 +111,9 @@ impl ResponseJudge {
             trial
                 .watched_since
                 .retain(|name, _| deployment.is_rolling_out(name));
-            needs_plan |= trial.delayed_since.is_some() || !trial.watched_since.is_empty();
+            needs_plan |= trial.delayed_since.is_some()
+                || !trial.watched_since.is_empty()
+                || trial.pages.has_held();
             trial.add(state, deployment, samples, now);
 
             needs_plan |= trial.failure(deployment, now).is_some();
@@ -114,6 +121,38 @@ impl ResponseJudge {
         }
 
         needs_plan || !self.changed_doubts(state).is_empty()
+    }
+
+    /// Returns the front pages that `leader` must compare now.
+    pub fn due_comparisons(
+        &mut self,
+        state: &ClusterState,
+        leader: &NodeName,
+        now: Timestamp,
+    ) -> Vec<PageComparison> {
+        let mut comparisons = Vec::new();
+
+        for deployment in judged(state) {
+            if let Some(trial) = self.trials.get_mut(&deployment.name) {
+                trial.follow(deployment);
+                comparisons.extend(trial.pages.due(state, leader, deployment, now));
+            }
+        }
+        comparisons
+    }
+
+    /// Adds the answers of the old and the new replica.
+    pub fn record_comparison(
+        &mut self,
+        comparison: &PageComparison,
+        answers: &[Probed; 2],
+        now: Timestamp,
+    ) {
+        if let Some(trial) = self.trials.get_mut(&comparison.deployment)
+            && trial.revision == comparison.revision
+        {
+            trial.pages.record(comparison, answers, now);
+        }
     }
 
     /// Returns the commands that record which canaries are in doubt, for clients that wait.
@@ -197,6 +236,7 @@ impl Trial {
             services: BTreeMap::new(),
             delayed_since: None,
             watched_since: BTreeMap::new(),
+            pages: PageTrials::default(),
         }
     }
 
@@ -301,6 +341,7 @@ impl Trial {
         joint
             .map(|comparisons| comparisons.before_after.verdict())
             .chain(own)
+            .chain(self.pages.verdict(service))
             .max()
             .unwrap_or(ResponseVerdict::Acceptable)
     }
@@ -312,6 +353,7 @@ impl Trial {
             };
 
             let mut cause = Cause::plain(reason);
+            cause.kind = Some(CauseKind::FailedResponses);
             cause.details.insert("service".to_owned(), name.to_string());
             Update::of(deployment, name, &deployment.spec().services[name], now)
                 .fail(deployment, cause)
@@ -336,6 +378,7 @@ impl Trial {
             .any(|name| service == Some(name) && self.verdict(name) == ResponseVerdict::Doubtful);
 
         self.is_in_final_watch(deployment, step, now)
+            || self.pages.holds(deployment, step, now)
             || is_doubted && now.since(*self.delayed_since.get_or_insert(now)) < MAX_DELAY
     }
 

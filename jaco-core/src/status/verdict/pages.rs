@@ -15,7 +15,7 @@ pub(super) fn conditions(
     deployment: &Deployment,
     known: &[DeploymentCondition],
 ) -> Vec<DeploymentCondition> {
-    let Some(check) = &deployment.page_check else {
+    let Some(check) = deployment.open_page_check() else {
         return Vec::new();
     };
 
@@ -53,7 +53,7 @@ fn failure(
         )
     };
 
-    let message = format!("its front page answers {status} after going back");
+    let message = format!("its front page answers {status}");
     let label = failing_routes::label(route);
     let mut condition = DeploymentCondition::new(ConditionKind::PageFailing, &label, message);
     let topic = Topic::of(ProblemKind::RouteFailing, &address);

@@ -94,6 +94,7 @@ pub(super) fn retry_advice(deployment: &Deployment) -> String {
     if let Some((newest, earlier)) = attempts.split_first()
         && deployment.release_of(newest.stored_in).release
             == deployment.release_of(reverted.number).release
+        && undo::precedes_failure(deployment, newest)
     {
         // The old version has worked with the data of a release that an operator rolled back.
         let first = earlier

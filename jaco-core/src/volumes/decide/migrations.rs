@@ -130,7 +130,7 @@ pub(super) fn after_unknown_data(state: &mut ClusterState, id: &VolumeId) {
 }
 
 /// Gives the volumes of a restore or a promotion the marks of their snapshots.
-pub(super) fn take_marks(state: &mut ClusterState, transfer: &Transfer) {
+pub(crate) fn take_marks(state: &mut ClusterState, transfer: &Transfer) {
     for volume in transfer.names() {
         let is_own = !transfer.sources.contains_key(volume);
         let marks = transfer.migrations.get(volume).filter(|_| is_own).cloned();

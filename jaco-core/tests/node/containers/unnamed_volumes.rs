@@ -82,11 +82,23 @@ fn replicas_on_one_node_have_their_own_volumes() {
     for replica in cluster.state.replicas() {
         record.assign(&cluster.state, replica, &BTreeSet::from([PATH.to_owned()]));
     }
-    let names: BTreeSet<_> = record.all().iter().map(|it| &it.engine_name).collect();
+    let names: BTreeSet<_> = record
+        .all()
+        .iter()
+        .map(|it| it.engine_name.clone())
+        .collect();
     assert_eq!(names.len(), 3);
 
+    // The state has the name of one. Only the node notices that another has vanished.
+    let mut required = 0;
+    for replica in cluster.state.replicas() {
+        record.note_created(&replica.id);
+        required += record.required(&cluster.state, replica).len();
+    }
+    assert!(required >= 2, "{required}");
+
     // A script can remove them one after the other, by the names of a single listing.
-    let names = Vec::from_iter(names.into_iter().cloned());
+
     let listed = Vec::from_iter(names.iter().map(|name| record.listed_key(name)));
     for (name, key) in names.iter().zip(listed) {
         assert_eq!(record.listed_key(name), key);
