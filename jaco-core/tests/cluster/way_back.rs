@@ -428,3 +428,25 @@ fn failed_migration_with_a_new_key_leaves_the_old_replicas() {
         "typo"
     );
 }
+
+#[test]
+fn key_stays_rotated_if_its_variable_was_renamed() {
+    let mut cluster = Cluster::of(3);
+    for (tag, name, value) in [("1", "KEY", "leaked"), ("2", "API_KEY", "rotated")] {
+        let web = format!("{{image: 'app:{tag}', environment: {{URL: 'url-${{{name}}}'}}}}");
+        let resolved = Project::default()
+            .file(".env", &format!("{name}={value}"))
+            .resolve(JACO, &format!("services: {{web: {web}}}"));
+        cluster.must(Command::Apply {
+            bundle: Arc::new(resolved.bundle.unwrap()),
+            spec: Arc::new(resolved.spec.unwrap()),
+            origin: ApplyOrigin::Files,
+        });
+        run(&mut cluster);
+    }
+
+    cluster.must(Command::go_back(rollback()));
+    let web = &spec(&cluster).services["web"].container;
+    assert_eq!(web.image, "app:1");
+    assert_eq!(web.environment["URL"], "url-rotated");
+}

@@ -90,24 +90,34 @@ impl RestoredFiles {
 
         // The running release may no longer use a secret that was rotated before it.
         let mut previous = &self.bundle;
+        let mut touched = BTreeSet::new();
         for revision in later.filter(|later| !later.bundle.has_same_files(&running.bundle)) {
             let mut tried = bundle.clone();
             if !revision.bundle.has_same_files(previous)
-                && tried.keep_values_of(&revision.bundle).is_ok()
+                && let Ok(values) = tried.keep_values_of(&revision.bundle)
             {
                 bundle = tried;
+                touched.extend(values);
             }
             previous = &revision.bundle;
         }
-        bundle.keep_values_of(&running.bundle)?;
+        touched.extend(bundle.keep_values_of(&running.bundle)?);
 
-        let kept = Bundle::clone(&self.bundle).keep_values_of(&bundle)?;
-        if kept.is_empty() {
+        if touched.is_empty() {
             return Ok(());
         }
 
         let before = parse(&self.bundle)?;
         let after = parse(&bundle)?;
+        let mut kept = Bundle::clone(&self.bundle).keep_values_of(&bundle)?;
+        if kept.is_empty() {
+            if before.services == after.services {
+                return Ok(());
+            }
+            // Both bundles name the same variable, although the value is that of a renamed one.
+            kept = touched;
+        }
+
         let spec = Arc::make_mut(&mut self.spec);
 
         // Only these are parsed again, since a stored spec may have defaults of its own time.
