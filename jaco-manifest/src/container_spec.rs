@@ -316,7 +316,7 @@ pub struct GpuRequest {
 }
 
 /// A command that runs in the container after it starts or before it stops.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hook {
     pub command: Vec<String>,
     pub user: Option<String>,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::container_spec::Hook;
+use super::postgres::ConversionStep;
 use super::route_rules::BasicAuth;
 use super::schedule::Schedule;
 use crate::values::id::ServiceName;
@@ -73,6 +74,9 @@ pub struct PreStartStep {
     pub digest: Option<Digest>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) container: Option<StepContainer>,
+    /// The part of a PostgreSQL upgrade, for a step that JACO has added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conversion: Option<ConversionStep>,
 }
 
 /// The container keys that a step sets for itself.

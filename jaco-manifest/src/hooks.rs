@@ -13,6 +13,10 @@ use crate::values::id::{ServiceName, SpecHash};
 impl DeploymentSpec {
     /// Returns the spec of `service` with the process and the image of one of its steps.
     pub fn with_step(&self, service: &ServiceSpec, step: &PreStartStep) -> ServiceSpec {
+        if step.conversion.is_some() {
+            return service.with_conversion(step);
+        }
+
         let mut spec = service.clone();
         let container = &mut spec.container;
 
@@ -81,6 +85,10 @@ impl DeploymentSpec {
     /// An application that depends on a database and shares its uploads with a web server keeps
     /// running: its volumes have several users at all times.
     pub fn stops_for_pre_start(&self, service: &ServiceSpec) -> bool {
+        if !service.conversion_steps().is_empty() {
+            return true;
+        }
+
         let is_exclusive = |mount: &Mount| match &mount.source {
             MountSource::Volume { key, .. } => {
                 service.update.order == Some(UpdateOrder::StopFirst)

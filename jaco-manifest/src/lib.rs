@@ -58,6 +58,7 @@ pub mod packed_tree;
 pub mod paths;
 pub mod placeholders;
 mod position;
+pub mod postgres;
 mod preview_key;
 pub mod project_files;
 mod read;

@@ -31,6 +31,13 @@ impl DeploymentSpec {
     /// Returns the services that the migration of `owner` may use. Without `depends_on`, these are
     /// all that have data and do not wait for it.
     pub fn used_by_migration(&self, owner: &ServiceName) -> BTreeSet<&ServiceName> {
+        // The upgrade of a database uses nothing but its own data.
+        if self.services.get(owner).is_some_and(|service| {
+            !service.pre_start.is_empty() && service.declared_steps().is_empty()
+        }) {
+            return BTreeSet::new();
+        }
+
         let declared = self.needed_by(owner);
         let image = self
             .services
@@ -41,7 +48,7 @@ impl DeploymentSpec {
             let is_presumed = declared.is_empty()
                 && service.is_stateful()
                 && Some(&service.container.image) != image
-                && service.pre_start.is_empty()
+                && service.declared_steps().is_empty()
                 && !self.needed_by(name).contains(owner);
 
             service.kind == ServiceKind::Service && (is_presumed || declared.contains(name))

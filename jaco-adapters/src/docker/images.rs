@@ -10,7 +10,7 @@ use bollard::query_parameters::{
 use futures::TryStreamExt;
 use jaco_core::images::LocalImage;
 use jaco_core::ports::RuntimeError;
-use jaco_core::ports::container_runtime::{Archive, Disk};
+use jaco_core::ports::container_runtime::{Archive, Disk, ImageDefaults};
 
 use super::archives::outgoing;
 use super::engine::{DockerEngine, LONG_TIMEOUT, SHORT_TIMEOUT};
@@ -34,11 +34,11 @@ pub(super) async fn has(engine: &DockerEngine, image: &str) -> Result<bool, Runt
     }
 }
 
-/// Returns the paths of the volumes that an image declares.
-pub(super) async fn volumes(
+/// Returns the settings that a container inherits from an image.
+pub(super) async fn defaults(
     engine: &DockerEngine,
     image: &str,
-) -> Result<Vec<String>, RuntimeError> {
+) -> Result<ImageDefaults, RuntimeError> {
     check_reference(image)?;
     let docker = engine.client().await?.docker;
     let image = engine
@@ -48,7 +48,15 @@ pub(super) async fn volumes(
         )
         .await?;
     let config = image.config.unwrap_or_default();
-    Ok(config.volumes.unwrap_or_default())
+    let variables = config.env.iter().flatten();
+    let names = variables.filter_map(|entry| Some(entry.split_once('=')?.0.to_owned()));
+
+    Ok(ImageDefaults {
+        variables: names.collect(),
+        volumes: config.volumes.unwrap_or_default(),
+        entrypoint: config.entrypoint.unwrap_or_default(),
+        command: config.cmd.unwrap_or_default(),
+    })
 }
 
 /// Lists all images, with the containers that use them.

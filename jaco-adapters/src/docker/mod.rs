@@ -60,6 +60,14 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
+use attached::Attached;
+pub use build_limits::{LIMIT_COMMAND, run_limit};
+use engine::DockerEngine;
+pub use exec_kill::{KILL_COMMAND, run_kill};
+use files::FileStore;
+pub use guard::{GUARD_COMMAND, run_guard};
+pub use helper_set::DockerHelpers;
+use inspections::InspectionCache;
 use jaco_core::cluster::node::Engine as EngineFacts;
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::images::LocalImage;
@@ -69,22 +77,12 @@ use jaco_core::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::node::health::usage::Counters;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{
-    Archive, ContainerRequest, Disk, EngineVolume, ExportedImage, ForeignMount, ImageEvents,
-    LastRead, ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,
+    Archive, ContainerRequest, Disk, EngineVolume, ExportedImage, ForeignMount, ImageDefaults,
+    ImageEvents, LastRead, ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,
 };
 use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeError};
-use parking_lot::Mutex;
-
-use attached::Attached;
-use engine::DockerEngine;
-use files::FileStore;
-use inspections::InspectionCache;
 use lifecycle::Lifecycle;
-
-pub use build_limits::{LIMIT_COMMAND, run_limit};
-pub use exec_kill::{KILL_COMMAND, run_kill};
-pub use guard::{GUARD_COMMAND, run_guard};
-pub use helper_set::DockerHelpers;
+use parking_lot::Mutex;
 pub use worker_container::WORKER_COMMAND;
 
 /// A client for one Docker Engine, with API 1.41 or later.
@@ -152,8 +150,8 @@ impl ContainerRuntime for DockerRuntime {
         images::has(self.engine(), image).await
     }
 
-    async fn image_volumes(&self, image: &str) -> Result<Vec<String>, RuntimeError> {
-        images::volumes(self.engine(), image).await
+    async fn image_defaults(&self, image: &str) -> Result<ImageDefaults, RuntimeError> {
+        images::defaults(self.engine(), image).await
     }
 
     async fn engine_volumes(&self, cluster: &ClusterId) -> Result<Vec<EngineVolume>, RuntimeError> {

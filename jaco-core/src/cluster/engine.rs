@@ -1,6 +1,6 @@
 //! The requests to a container engine and its answers, as data. `ports` exports these types.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
@@ -248,4 +248,15 @@ pub struct ForeignMount {
     pub container: String,
     /// The name of a Docker volume, or a path of the host.
     pub source: String,
+}
+
+/// The settings of an image that a container inherits.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ImageDefaults {
+    /// The paths of the volumes that it declares.
+    pub volumes: Vec<String>,
+    pub entrypoint: Vec<String>,
+    pub command: Vec<String>,
+    /// The names of its variables.
+    pub variables: BTreeSet<String>,
 }

@@ -116,7 +116,7 @@ pub fn pin(
 pub(crate) fn step_images(spec: &DeploymentSpec) -> BTreeSet<String> {
     spec.services
         .values()
-        .flat_map(|service| &service.pre_start)
+        .flat_map(ServiceSpec::declared_steps)
         .filter_map(|step| step.image.clone())
         .filter(|image| !image.contains('@') && spec.service_with_image(image).is_none())
         .collect()
@@ -127,7 +127,7 @@ fn step_digest(old: Option<&Deployment>, image: &str) -> Option<Digest> {
     let services = old?.spec().services.values();
 
     services
-        .flat_map(|service| &service.pre_start)
+        .flat_map(ServiceSpec::declared_steps)
         .find(|step| step.image.as_deref() == Some(image))?
         .digest
         .clone()

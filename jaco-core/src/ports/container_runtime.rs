@@ -6,6 +6,10 @@ use std::pin::Pin;
 use async_trait::async_trait;
 
 use crate::cluster::builds::BuildTrace;
+pub use crate::cluster::engine::{
+    ContainerNetwork, ContainerRequest, ContainerStatus, Disk, Endpoint, EngineVolume,
+    ForeignMount, HealthStatus, ImageDefaults, ObservedContainer, PullProgress, RuntimeError,
+};
 use crate::cluster::node::Engine;
 use crate::id::ClusterId;
 use crate::images::LocalImage;
@@ -15,11 +19,6 @@ use crate::images::layers::{ImageOffer, LayeredImage};
 use crate::images::view::image_transfer::ImageEvent;
 use crate::node::health::usage::Counters;
 use crate::secret::Secret;
-
-pub use crate::cluster::engine::{
-    ContainerNetwork, ContainerRequest, ContainerStatus, Disk, Endpoint, EngineVolume,
-    ForeignMount, HealthStatus, ObservedContainer, PullProgress, RuntimeError,
-};
 
 /// Starts, lists and removes containers. Ignores containers without the cluster's label. All calls
 /// are idempotent, and a cancelled call may still have taken effect.
@@ -39,8 +38,8 @@ pub trait ContainerRuntime: Send + Sync + 'static {
     /// Returns true if the engine has the image.
     async fn has_image(&self, image: &str) -> Result<bool, RuntimeError>;
 
-    /// Returns the paths of the volumes that an image declares.
-    async fn image_volumes(&self, image: &str) -> Result<Vec<String>, RuntimeError>;
+    /// Returns the settings that a container inherits from an image.
+    async fn image_defaults(&self, image: &str) -> Result<ImageDefaults, RuntimeError>;
 
     /// Lists the engine-named volumes of containers that predate JACO naming all volumes.
     async fn engine_volumes(&self, cluster: &ClusterId) -> Result<Vec<EngineVolume>, RuntimeError> {

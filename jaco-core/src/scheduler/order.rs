@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use crate::cluster::deployment::Phase;
 use crate::cluster::files::bind;
-
 use crate::cluster::state::ClusterState;
-
 use crate::manifest::spec::{DeploymentSpec, ServiceKind};
 use crate::notice::Notice;
 
@@ -57,7 +55,9 @@ pub(crate) fn stage_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<
             && spec.changes_service(deployment.spec(), name)
     });
     let notices = changed.map(|(name, service)| {
-        if spec.stops_for_pre_start(service) {
+        if !service.conversion_steps().is_empty() {
+            Notice::DownForConversion { name: name.clone() }
+        } else if spec.stops_for_pre_start(service) {
             Notice::DownForPreStart { name: name.clone() }
         } else {
             Notice::PreStartWhileServing { name: name.clone() }

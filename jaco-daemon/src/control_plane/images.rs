@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures::future::{join, join_all};
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::ClusterState;
+use jaco_core::deployments::postgres;
 use jaco_core::deployments::view::engine_features;
 use jaco_core::error::Error;
 use jaco_core::images::digests::{self, DigestLookup, DigestSource};
@@ -55,6 +56,7 @@ impl LocalControlPlane {
 
         let missing = digests::missing(old, spec, pull, &answers);
         let mut notices = digests::pin(old, spec, pull, &answers);
+        postgres::add_conversions(state, spec);
         notices.extend(engine_features::notices(state, spec));
         (notices, missing.map_or(pushed, Err))
     }

@@ -32,6 +32,7 @@ pub(crate) mod log_archiver;
 pub(crate) mod notifier;
 pub(crate) mod paused_capture;
 pub(crate) mod pauses;
+pub(crate) mod postgres;
 pub(crate) mod repositories;
 pub(crate) mod single_job;
 pub(crate) mod snapshot_store;

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jaco_core::cluster::ClusterState;
-
 use jaco_core::id::{ClusterId, ReplicaId};
 use jaco_core::node::containers::DesiredReplica;
 use jaco_core::node::containers::unnamed_volumes::{UnnamedVolume, UnnamedVolumes, paths};
@@ -93,8 +92,8 @@ impl NodeUnnamedVolumes {
 
         let mut kept = BTreeSet::new();
         if !wanted.replica.service.is_one_off() {
-            let of_image = self.runtime.image_volumes(&request.spec.image).await?;
-            kept = paths(service, &of_image);
+            let of_image = self.runtime.image_defaults(&request.spec.image).await?;
+            kept = paths(service, &of_image.volumes);
             self.record
                 .read(|record| record.require_nothing_hidden(wanted, &kept))?;
         }

@@ -69,6 +69,7 @@ fn step(view: View<'_>, service: &ContainerSpec) -> Option<PreStartStep> {
         process,
         image,
         digest: None,
+        conversion: None,
         container: Some(own).filter(|own| *own != StepContainer::default()),
     })
 }

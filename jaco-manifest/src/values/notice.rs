@@ -86,6 +86,11 @@ pub enum Notice {
     #[display("{name} is down while its pre_start runs, because both write to its volumes")]
     DownForPreStart { name: ServiceName },
     #[display(
+        "{name} is down while its data is checked and, for a new major version of PostgreSQL, \
+         converted; that needs room for a dump and a second copy"
+    )]
+    DownForConversion { name: ServiceName },
+    #[display(
         "{name} can write to {paths}, so it stays on the node that has those writes; if it only \
          reads them, add `:ro`, which lets it spread, fail over and update without a gap"
     )]

@@ -14,10 +14,10 @@ use jaco_core::images::layers::LayeredImage;
 use jaco_core::manifest::labels::CLUSTER_LABEL;
 use jaco_core::manifest::spec::{Healthcheck, Resources};
 use jaco_core::node::health::usage::Counters;
-use jaco_core::ports::container_runtime::LastRead;
 use jaco_core::ports::container_runtime::{
     Archive, ContainerNetwork, ContainerRequest, ContainerStatus, Disk, ExportedImage,
-    HealthStatus, ObservedContainer, PullProgress, RegistryLogin, RuntimeEvents,
+    HealthStatus, ImageDefaults, LastRead, ObservedContainer, PullProgress, RegistryLogin,
+    RuntimeEvents,
 };
 use jaco_core::ports::{Clock, ContainerRuntime, RuntimeError};
 use jaco_core::time::Timestamp;
@@ -394,9 +394,9 @@ impl ContainerRuntime for FakeRuntime {
         Ok(Box::new(FakeEvents(wakes)))
     }
 
-    async fn image_volumes(&self, image: &str) -> Result<Vec<String>, RuntimeError> {
+    async fn image_defaults(&self, image: &str) -> Result<ImageDefaults, RuntimeError> {
         let _ = image;
-        Ok(Vec::new())
+        Ok(ImageDefaults::default())
     }
 
     async fn remove_after(

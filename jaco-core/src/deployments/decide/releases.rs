@@ -9,6 +9,7 @@ use crate::cluster::queries::kept_data::keeps_data;
 use crate::cluster::releases::{ReleaseEntry, ReleaseOutcome, ReleaseOverrides};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
+use crate::deployments::postgres;
 use crate::deployments::rollouts::lifecycle;
 use crate::id::{DeploymentName, Identity, ServiceName};
 use crate::manifest::Bundle;
@@ -162,7 +163,10 @@ pub(crate) fn record_upgrade(
     };
     let image = new.container.reference();
 
-    if replica.is_serving()
+    // Its first start switches to the converted data.
+    let is_converted = replica.is_started() && postgres::changes_major(old, new);
+
+    if (replica.is_serving() || is_converted)
         && image != old.container.reference()
         && keeps_data(state, &deployment.name, new)
         && !has_only_new_volumes(deployment, replica, &healthy.spec)

@@ -6,6 +6,7 @@ use super::loss::{Loss, LostPlace};
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
 use crate::cluster::lineage::LineageRecord;
+use crate::deployments::postgres;
 use crate::id::ServiceName;
 use crate::manifest::Bundle;
 use crate::manifest::spec::{DeploymentSpec, Mount, MountSource, ServiceSpec};
@@ -86,6 +87,9 @@ impl ServiceChange<'_> {
             match named_volumes(self.spec, new).find(|(other, _)| other.target == mount.target) {
                 Some((_, other)) if other != volume => !mount.read_only || !exists(other),
                 Some((other, _)) => !mount.read_only && subpath(other) != subpath(mount),
+                None if postgres::follows_mount(self.old, new, &mount.target) => {
+                    named_volumes(self.spec, new).all(|(_, other)| other != volume)
+                }
                 None => {
                     !mount.read_only
                         && !self

@@ -80,6 +80,11 @@ pub enum Loss {
     },
     /// A database gets data that was written with other secrets or variables.
     OldPassword { service: ServiceName },
+    /// A deployment gets the data of one that is named after it, as if the names were swapped.
+    OwnData {
+        deployment: DeploymentName,
+        origin: DeploymentName,
+    },
     /// An earlier release gives a service an address or a privilege that it has since lost.
     WiderAccess {
         service: ServiceName,
@@ -117,7 +122,9 @@ impl Loss {
     /// Returns the name that accepts this loss: usually that of a service or a variable.
     pub fn subject(&self) -> String {
         match self {
-            Self::Project { deployment, .. } => deployment.to_string(),
+            Self::Project { deployment, .. } | Self::OwnData { deployment, .. } => {
+                deployment.to_string()
+            }
             Self::IgnoredStore { .. } => "cluster".to_owned(),
             Self::EnvFileRead { .. } => ".env".to_owned(),
             Self::Settings { .. } => "jaco.yaml".to_owned(),
@@ -203,6 +210,7 @@ impl Loss {
             Self::OldPassword { .. } => {
                 "afterwards, set that password in the database with `jaco exec`".into()
             }
+            Self::OwnData { .. } => "--into names the deployment that is overwritten".into(),
             Self::WiderAccess { .. } => "to run the old code without that, deploy it".into(),
             Self::LoginServer { .. } => "name another server in `forward_auth`".into(),
             Self::Variable { name } => format!(
@@ -316,6 +324,9 @@ impl fmt::Display for Loss {
                 "the data for {service} was written with other secrets or variables, and may not \
                  accept its current password"
             ),
+            Self::OwnData { deployment, origin } => {
+                write!(f, "the data of {origin} replaces that of {deployment}")
+            }
             Self::WiderAccess { service, access } => write!(f, "{service} {access}"),
             Self::Variable { name } => write!(f, "the variable {name:.200} loses its value"),
             Self::StoredVariable { name } => {

@@ -11,6 +11,7 @@ use crate::cluster::deployment::Deployment;
 use crate::cluster::files;
 use crate::cluster::queries::bind_kinds::check_bind_kinds;
 use crate::cluster::state::ClusterState;
+use crate::deployments::postgres;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, ServiceName};
 use crate::manifest::Bundle;
@@ -238,6 +239,7 @@ pub fn check_inputs(
 ) -> Result<(), Error> {
     if let Some(running) = state.lasting_deployment(&spec.name) {
         check_bind_kinds(running, bundle)?;
+        postgres::check(running, spec)?;
     }
     open_routes::check(state, bundle, spec)?;
     images::check(state, bundle, spec, rights, HexNames::Refused)?;

@@ -7,11 +7,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::cluster::Outcome;
+pub use crate::cluster::changes::{Change, ChangeAction};
 use crate::error::Error;
 use crate::manifest::spec::{DeploymentSpec, Placement, ServiceSpec};
 use crate::notice::Notice;
-
-pub use crate::cluster::changes::{Change, ChangeAction};
 
 /// The output of `jaco deploy`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -132,6 +131,10 @@ fn named_services(services: &BTreeMap<crate::id::ServiceName, ServiceSpec>) -> I
         let labels = service.container.declared_labels();
         flat.insert("labels".to_owned(), serde_json::json!(labels));
 
+        flat.insert(
+            "pre_start".to_owned(),
+            serde_json::json!(service.declared_steps()),
+        );
         flat.remove("container");
         flat.remove("spec_hash");
         flat.remove("manifest_hash");

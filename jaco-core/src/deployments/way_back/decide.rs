@@ -107,6 +107,19 @@ fn losses(
     };
 
     let mut losses = old_passwords(running, &resolved.transfers, rotated);
+
+    // `shop-staging` is usually refreshed from `shop`, and not the other way round.
+    let mut origins = resolved
+        .transfers
+        .iter()
+        .flat_map(|transfer| &transfer.origin);
+    if let Some(origin) = origins.find(|origin| origin.as_str().contains(name.as_str())) {
+        losses.push(Loss::OwnData {
+            deployment: name.clone(),
+            origin: origin.clone(),
+        });
+    }
+
     if let Some(RestoredRelease { files, .. }) = &resolved.release {
         if resolved.transfers.is_empty() {
             losses.extend(of_rollback(state, running, &files.bundle, &files.spec));

@@ -194,8 +194,10 @@ fn take_container(old: &mut ServiceSpec, mut parsed: ServiceSpec) {
         parsed.pin_image(digest);
     }
 
-    let pinned = std::mem::replace(&mut old.pre_start, parsed.pre_start.clone());
-    for (step, pinned) in old.pre_start.iter_mut().zip(pinned) {
+    let added = old.conversion_steps().len();
+    let pinned = old.pre_start.split_off(added);
+    old.pre_start.extend(parsed.pre_start.clone());
+    for (step, pinned) in old.pre_start.iter_mut().skip(added).zip(pinned) {
         if let Some(digest) = &pinned.digest {
             parsed.hash_digest(digest);
         }
@@ -230,7 +232,10 @@ fn take_image(old: &mut ServiceSpec, new: &ServiceSpec) -> bool {
     old.spec_hash.clone_from(&new.spec_hash);
     old.manifest_hash.clone_from(&new.manifest_hash);
 
-    old.container == new.container && old.pre_start == new.pre_start && old.networks == new.networks
+    let has_same_steps = old.declared_steps() == new.declared_steps();
+    old.pre_start.clone_from(&new.pre_start);
+
+    has_same_steps && old.container == new.container && old.networks == new.networks
 }
 
 fn secret_versions(spec: &DeploymentSpec) -> BTreeMap<&str, &String> {

@@ -6,6 +6,7 @@
 //! | modules | subject |
 //! |---|---|
 //! | `gates` | waiting for `depends_on` |
+//! | `postgres` | the scripts that run in the image of PostgreSQL |
 //! | `pulls` | image pulls |
 //! | `readiness`, `early_check` | when a replica counts as running |
 //! | `report` | the observations that the node reports |
@@ -27,6 +28,7 @@ pub mod kept;
 pub mod labels;
 pub mod log_archive;
 pub mod paused_checks;
+pub mod postgres;
 pub mod pulls;
 pub mod readiness;
 pub mod replacement;
@@ -39,6 +41,13 @@ pub mod workloads;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use labels::{
+    BIND_LABEL, CLUSTER_LABEL, GENERATION_LABEL, REPLICA_INDEX_LABEL, REPLICA_LABEL, SERVICE_LABEL,
+    SPEC_HASH_LABEL,
+};
+pub use labels::{DEPLOYMENT_LABEL, VOLUME_LABEL, VOLUMES_LABEL};
+use workloads::Workloads;
+
 use crate::cluster::addresses::{self, Scope};
 use crate::cluster::deployment::{Deployment, Phase, Replica};
 use crate::cluster::engine::{
@@ -46,20 +55,12 @@ use crate::cluster::engine::{
 };
 use crate::cluster::queries::stranded::without_stranded;
 use crate::cluster::state::ClusterState;
-
 use crate::id::{ClusterId, DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::labels::without_reserved;
 use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
 use crate::network::bridges;
 use crate::time::Timestamp;
 use crate::trace::TraceParent;
-use labels::{
-    BIND_LABEL, CLUSTER_LABEL, GENERATION_LABEL, REPLICA_INDEX_LABEL, REPLICA_LABEL, SERVICE_LABEL,
-    SPEC_HASH_LABEL,
-};
-use workloads::Workloads;
-
-pub use labels::{DEPLOYMENT_LABEL, VOLUME_LABEL, VOLUMES_LABEL};
 
 /// A replica assigned to this node, together with its deployment.
 #[derive(Clone, Debug)]

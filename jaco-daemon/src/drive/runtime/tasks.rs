@@ -39,6 +39,7 @@ use crate::services::durable_file::DurableFile;
 use crate::services::image_copies::ImageCopies;
 use crate::services::images::ImageService;
 use crate::services::log_archiver::LogArchiver;
+use crate::services::postgres;
 use crate::services::unnamed_volumes::NodeUnnamedVolumes;
 use crate::services::volume_locks::VolumeLocks;
 use crate::services::volumes::VolumeService;
@@ -225,6 +226,7 @@ impl ReplicaTasks {
         };
         request.spec.image = image.unwrap_or(request.spec.image);
         self.check_host_access(&request)?;
+        postgres::add_script(&*self.runtime, wanted, &mut request).await?;
 
         let loaded = self.blobs.load_files(&mut request).await;
         let _trees = loaded.map_err(|reason| {

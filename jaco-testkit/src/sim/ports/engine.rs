@@ -9,8 +9,8 @@ use jaco_core::network::bridges::{Bridge, ObservedBridge};
 use jaco_core::node::health::usage::Counters;
 use jaco_core::ports::container_logs::{LogLines, LogOptions};
 use jaco_core::ports::container_runtime::{
-    Archive, ContainerRequest, Disk, ExportedImage, LastRead, ObservedContainer, PullProgress,
-    RegistryLogin, RuntimeEvents,
+    Archive, ContainerRequest, Disk, ExportedImage, ImageDefaults, LastRead, ObservedContainer,
+    PullProgress, RegistryLogin, RuntimeEvents,
 };
 use jaco_core::ports::{BridgeNetworks, ContainerLogs, ContainerRuntime, RuntimeError};
 
@@ -32,11 +32,15 @@ impl ContainerRuntime for HostAccess {
         self.query(self.runtime().has_image(image)).await
     }
 
-    async fn image_volumes(&self, image: &str) -> Result<Vec<String>, RuntimeError> {
+    async fn image_defaults(&self, image: &str) -> Result<ImageDefaults, RuntimeError> {
         let declared = image
             .starts_with(IMAGE_WITH_VOLUME)
             .then(|| "/data".to_owned());
-        self.query(async { Ok(Vec::from_iter(declared)) }).await
+        let defaults = ImageDefaults {
+            volumes: Vec::from_iter(declared),
+            ..ImageDefaults::default()
+        };
+        self.query(async { Ok(defaults) }).await
     }
 
     async fn registry_digest(

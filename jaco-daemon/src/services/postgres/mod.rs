@@ -1,0 +1,57 @@
+//! Puts the scripts for PostgreSQL into the containers that need them.
+//!
+//! They use only the tools of the service's image. An upgrade works in `.jaco-upgrade` in the
+//! volume, where each script leaves a file for the next:
+//!
+//! | script | image | leaves | meaning |
+//! |---|---|---|---|
+//! | `check.sh` | new | `wanted` | the volume has data of another version |
+//! | `dump.sh` | old | `kept` | the dump is complete |
+//! | `load.sh` | new | `ready` | the converted data has the same rows |
+//! | `start.sh` | new | `switching`, `cleared` | the old data is being moved, or has been |
+//!
+//! Until `switching`, the old version can start, and then deletes the folder.
+
+use jaco_core::manifest::postgres::ConversionStep;
+use jaco_core::node::containers::DesiredReplica;
+use jaco_core::node::containers::postgres::{self, PostgresScript};
+use jaco_core::ports::container_runtime::{ContainerRequest, ContainerRuntime, RuntimeError};
+
+const COMMON: &str = include_str!("common.sh");
+const SERVER: &str = include_str!("server.sh");
+
+/// Runs the container's own command, after a subshell has kept the script's variables from it.
+const HAND_OVER: &str = ")\n[ $? = 0 ] || exit 1\nshift 3\nexec \"$@\"\n";
+
+/// Makes a script the entrypoint of a container, if its replica has one.
+pub(crate) async fn add_script(
+    runtime: &dyn ContainerRuntime,
+    wanted: &DesiredReplica,
+    request: &mut ContainerRequest,
+) -> Result<(), RuntimeError> {
+    let Some(script) = postgres::script(wanted) else {
+        return Ok(());
+    };
+    let image = runtime.image_defaults(&request.spec.image).await?;
+
+    if let Some(arguments) = postgres::arguments(wanted, script, &image) {
+        let shell = ["/bin/sh", "-c", &source(script), "jaco"].map(str::to_owned);
+        request.spec.entrypoint = Some(shell.into());
+        request.spec.command = Some(arguments);
+    }
+    Ok(())
+}
+
+fn source(script: PostgresScript) -> String {
+    match script {
+        PostgresScript::Start => ["(\n", COMMON, include_str!("start.sh"), HAND_OVER].concat(),
+        PostgresScript::Convert(step) => {
+            let own = match step {
+                ConversionStep::Check => include_str!("check.sh"),
+                ConversionStep::Dump => include_str!("dump.sh"),
+                ConversionStep::Load => include_str!("load.sh"),
+            };
+            [COMMON, SERVER, own].concat()
+        }
+    }
+}
