@@ -20,6 +20,7 @@ mod mcp;
 mod openapi;
 mod packages;
 mod postgres;
+mod postgres_changes;
 mod slow_engine;
 mod total_loss;
 mod up;

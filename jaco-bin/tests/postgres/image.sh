@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Imports an image with the paths, users and variables of the official PostgreSQL image into the
-# engine at DOCKER_HOST. Version 15 is Debian's. The others are conda-forge's, with Alpine's user ID.
+# engine at DOCKER_HOST. Version 15 is Debian's. The others are conda-forge's, and have the user ID
+# of the Alpine image.
 #
 # Usage: image.sh MAJOR IMAGE
 set -euo pipefail

@@ -177,6 +177,11 @@ END
     fails 'accept-loss db' jaco backup restore shop --into staging
     fails scrub jaco backup restore shop --into staging --accept-loss db
     prints '^staging$' jaco exec staging/db -- cat $rows
+
+    sed 's/^deployment: shop/&-copy/; s/preview\./copy./' jaco.yaml >copy.yaml
+    jaco apply copy.yaml
+    jaco backup create shop-copy
+    fails 'data of shop-copy replaces that of shop' jaco backup restore shop-copy --into shop
 }
 
 # The release of a backup is older than the one that it replaces, also for its migrations.

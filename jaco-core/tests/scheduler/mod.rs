@@ -14,6 +14,7 @@ mod node_return_props;
 mod one_offs;
 mod placement_props;
 mod plan_props;
+mod postgres;
 mod pressure_props;
 mod relocate_props;
 mod replacement_props;

@@ -1,4 +1,4 @@
-# shellcheck shell=sh disable=SC2154,SC2034
+# shellcheck shell=sh disable=SC2154,SC2034,SC2120
 # Runs a server that only this script can reach, for the dump and the load.
 
 server=
