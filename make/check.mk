@@ -6,7 +6,8 @@ check/rustic: deps
 
 #: Run the commands of the guides that no other test runs
 check/guides: deps
-	$(CARGO) test --workspace --test integration long::guides:: -- --ignored --test-threads 3
+	$(CARGO) test --workspace --test integration -- --ignored --test-threads 3 \
+		long::guides:: long::postgres_changes::
 
 #: Move running compose stacks in and out (APP=rabbitmq for one)
 check/moves: apps-root build $(JACO_COMPOSE)

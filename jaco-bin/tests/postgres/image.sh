@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Imports an image with the paths, users and variables of the official PostgreSQL image into the
+# Builds an image with the paths, users and variables of the official PostgreSQL image in the
 # engine at DOCKER_HOST. Version 15 is Debian's. The others are conda-forge's, and have the user ID
 # of the Alpine image.
 #
@@ -21,10 +21,10 @@ if [ "$major" -ge 18 ]; then
     volume=/var/lib/postgresql data=/var/lib/postgresql/$major/docker
 fi
 
-root=$(mktemp -d)
-trap 'rm -rf "$root"' EXIT
-chmod 755 "$root"
-cd "$root"
+context=$(mktemp -d)
+trap 'rm -rf "$context"' EXIT
+mkdir -m 755 "$context/root"
+cd "$context/root"
 
 programs=(/usr/bin/busybox /usr/sbin/gosu /usr/lib/*/libnss_wrapper.so "$modules/plpgsql.so")
 programs+=("$modules"/{dict_snowball,pg_stat_statements,citext}.so "$prefix"/bin/{postgres,psql})
@@ -41,7 +41,15 @@ printf '%s\n' root:x:0: "postgres:x:$uid:" >etc/group
 chown -R "$uid:$uid" var/lib/postgresql var/run/postgresql
 chmod 1777 tmp var/run/postgresql ".$volume"
 
-tar -c . | docker import \
-    --change "ENV PATH=$prefix/bin:/bin:/usr/sbin PG_MAJOR=$major PGDATA=$data" \
-    --change "VOLUME $volume" --change 'EXPOSE 5432' --change 'STOPSIGNAL SIGINT' \
-    --change 'ENTRYPOINT ["docker-entrypoint.sh"]' --change 'CMD ["postgres"]' - "$image"
+tar -cf ../root.tar .
+cat >../Dockerfile <<END
+FROM scratch
+ADD root.tar /
+ENV PATH=$prefix/bin:/bin:/usr/sbin PG_MAJOR=$major PGDATA=$data
+VOLUME $volume
+EXPOSE 5432
+STOPSIGNAL SIGINT
+ENTRYPOINT ["docker-entrypoint.sh"]
+CMD ["postgres"]
+END
+tar -cC .. Dockerfile root.tar | docker build --quiet --tag "$image" -

@@ -7,6 +7,7 @@ write_project() {
     cat >jaco.yaml <<END
 deployment: shop
 environment: [cluster]
+services: [{name: web, disposable: [/var/lib/postgresql/data]}]
 routes: [{domain: shop.example.com, service: web, port: 80}]
 END
     cat >page <<'END'

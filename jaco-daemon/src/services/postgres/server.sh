@@ -34,11 +34,12 @@ start_server() {
         -c port=5432 -c unix_socket_directories="$scratch" -c hba_file="$scratch/hba" \
         -c synchronous_standby_names= -c max_worker_processes=0 -c autovacuum=off \
         -c logging_collector=off -c log_destination=stderr -c log_statement=none \
-        -c log_min_duration_statement=-1 -c log_min_messages=fatal &
+        -c log_min_duration_statement=-1 >"$scratch/log" 2>&1 &
 
     until pg_isready --quiet --dbname template1; do
         if ! kill -0 $! 2>/dev/null; then
             server=
+            tail -n 8 "$scratch/log" >&2
             fail "PostgreSQL $PG_MAJOR does not start with these settings"
         fi
         sleep 0.1
