@@ -61,7 +61,7 @@ upgrades() {
     sql -c "ALTER SYSTEM SET stats_temp_directory = 'pg_stat_tmp'"
     write_project 15 /var/lib/postgresql/data
     expect 4 stats_temp_directory jaco deploy
-    prints '^14' sql -c 'SHOW server_version'
+    eventually prints '^14' sql -c 'SHOW server_version'
     sql -c 'ALTER SYSTEM RESET stats_temp_directory' -c 'INSERT INTO orders DEFAULT VALUES'
 
     jaco deploy
