@@ -52,6 +52,7 @@ deploy_shop() {
 }
 
 upgrades() {
+    local before
     set_store
     deploy_shop 14 /var/lib/postgresql/data
     sql -c 'CREATE ROLE clerk' -c 'CREATE DATABASE "odd name=" OWNER clerk' \
@@ -75,6 +76,9 @@ upgrades() {
     write_project 18 /var/lib/postgresql/data
     fails 'change its mount' jaco deploy
 
+    jaco backup create shop
+    before=$(date --utc +%FT%TZ --date '1 second')
+    sleep 2
     write_project 18 /var/lib/postgresql
     follow postgresql 1
     prints '^18.*7MB.*odd name=.*1002' sql -c 'SHOW server_version' -c 'SHOW work_mem' \
@@ -82,7 +86,9 @@ upgrades() {
     prints '1002 rows' get https://shop.example.com
 
     follow postgresql 2
-    jaco restart shop/db
+    sed -i 's/=pg_stat_statements/& -c max_connections=50/' compose.yaml
+    jaco deploy
+    fails 'restore the entire deployment' jaco backup restore shop/db --at "$before"
     fails . jaco rollback shop
     follow postgresql 3
     prints '^15' sql -c 'SHOW server_version'

@@ -9,6 +9,7 @@
 
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
+use crate::cluster::volume_copies::Transfer;
 use crate::error::Error;
 use crate::id::ServiceName;
 use crate::manifest::postgres::{OLD_POSTGRES_DATA, POSTGRES_HOME};
@@ -21,7 +22,11 @@ const VERSIONED_FOLDERS_SINCE: u32 = 18;
 /// Adds the steps that convert the data of each database whose major version may change. The
 /// images of `spec` must be pinned.
 pub fn add_conversions(state: &ClusterState, spec: &mut DeploymentSpec) {
-    let known = state.deployments.get(&spec.name).cloned();
+    // A new preview starts with the data of its parent.
+    let mut names = [Some(spec.name.clone()), spec.name.parent()]
+        .into_iter()
+        .flatten();
+    let known = names.find_map(|name| state.deployments.get(&name).cloned());
     let Some(running) = known.or_else(|| state.deleted(&spec.name).ok()) else {
         return;
     };
@@ -87,6 +92,28 @@ pub(super) fn follows_mount(old: &ServiceSpec, new: &ServiceSpec, target: &str) 
     };
 
     !new.conversion_steps().is_empty() && before.target == target && before.source == after.source
+}
+
+/// Returns the databases that would get data from before a conversion that they no longer have.
+pub(super) fn unconverted(running: &Deployment, transfers: &[Transfer]) -> Vec<ServiceName> {
+    let spec = running.spec();
+    let is_older = |name: &ServiceName, service: &ServiceSpec| {
+        let key = service.volume_of(spec.postgres_data(service)?)?;
+        let volume = &spec.volumes.get(key)?.engine_name;
+        let transfer = transfers.iter().find(|transfer| {
+            transfer.origin.is_none() && transfer.snapshots.contains_key(volume)
+        })?;
+
+        let [current, restored] = [&running.migrated.volumes, &transfer.migrations]
+            .map(|marks| Some(marks.get(volume)?.get(name)?.passed));
+        Some(service.pre_start.is_empty() && current > restored)
+    };
+
+    spec.services
+        .iter()
+        .filter(|(name, service)| is_older(name, service) == Some(true))
+        .map(|(name, _)| name.clone())
+        .collect()
 }
 
 /// Rejects the changes of a major version that cannot work, before the database stops for them.

@@ -80,6 +80,8 @@ pub enum Loss {
     },
     /// A database gets data that was written with other secrets or variables.
     OldPassword { service: ServiceName },
+    /// A database gets data from before its last major upgrade.
+    OlderPostgres { service: ServiceName },
     /// A deployment gets the data of one that is named after it, as if the names were swapped.
     OwnData {
         deployment: DeploymentName,
@@ -135,6 +137,7 @@ impl Loss {
             | Self::UnmountedFiles { service, .. }
             | Self::Networks { service }
             | Self::OldPassword { service }
+            | Self::OlderPostgres { service }
             | Self::WiderAccess { service, .. }
             | Self::Ports { service } => service.to_string(),
             Self::OpenPort { port, .. }
@@ -209,6 +212,9 @@ impl Loss {
             Self::OutdatedMount { .. } => "give that folder an absolute path".into(),
             Self::OldPassword { .. } => {
                 "afterwards, set that password in the database with `jaco exec`".into()
+            }
+            Self::OlderPostgres { .. } => {
+                "restore the entire deployment, which brings back the old image too".into()
             }
             Self::OwnData { .. } => "--into names the deployment that is overwritten".into(),
             Self::WiderAccess { .. } => "to run the old code without that, deploy it".into(),
@@ -327,6 +333,11 @@ impl fmt::Display for Loss {
             Self::OwnData { deployment, origin } => {
                 write!(f, "the data of {origin} replaces that of {deployment}")
             }
+            Self::OlderPostgres { service } => write!(
+                f,
+                "the data for {service} is from before its last image, and does not start if that \
+                 has another major version"
+            ),
             Self::WiderAccess { service, access } => write!(f, "{service} {access}"),
             Self::Variable { name } => write!(f, "the variable {name:.200} loses its value"),
             Self::StoredVariable { name } => {

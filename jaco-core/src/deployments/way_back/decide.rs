@@ -19,7 +19,7 @@ use crate::cluster::way_back::RollbackOrder;
 use crate::deployments::decide::deploy::{self, audit_privileged, create_revision, live};
 use crate::deployments::decide::{deleted, files, releases, source_drift, variables};
 use crate::deployments::losses::{Loss, check_accepted, of_rollback, wider_access};
-use crate::deployments::rules;
+use crate::deployments::{postgres, rules};
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::ServiceName;
 use crate::ingress::decide::page_checks;
@@ -120,6 +120,10 @@ fn losses(
         });
     }
 
+    if resolved.release.is_none() {
+        let databases = postgres::unconverted(running, &resolved.transfers).into_iter();
+        losses.extend(databases.map(|service| Loss::OlderPostgres { service }));
+    }
     if let Some(RestoredRelease { files, .. }) = &resolved.release {
         if resolved.transfers.is_empty() {
             losses.extend(of_rollback(state, running, &files.bundle, &files.spec));

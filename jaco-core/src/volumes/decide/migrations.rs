@@ -87,7 +87,14 @@ pub(crate) fn record_progress(
     // A renamed migration also advances the mark of its former name.
     let migrated = &mut deployment.migrated;
     let mut owners = BTreeSet::from_iter(migrated.external.keys().cloned());
-    owners.retain(|name| !revision.release.migrations.contains_key(name));
+    owners.retain(|name| {
+        let service = revision.spec.services.get(name);
+        let is_database = service
+            .and_then(|own| revision.spec.postgres_data(own))
+            .is_some();
+
+        !revision.release.migrations.contains_key(name) && !is_database
+    });
     owners.insert(owner.clone());
 
     let advance = |marks: &mut MigrationMarks| {

@@ -84,6 +84,6 @@ done
 stop_server
 cp "$old/global/pg_control" "$work/pg_control"
 echo "${old#"$volume"}" >"$work/source"
-sync
+sync -f "$volume"
 echo "$kept" >"$work/kept"
 is_done=yes

@@ -61,7 +61,7 @@ done
 sql --dbname template1 --command 'DROP DATABASE "jaco upgrade"'
 stop_server
 
-sync
+sync -f "$volume"
 echo "$PG_MAJOR" >"$work/ready.new"
 mv "$work/ready.new" "$work/ready"
 is_done=yes

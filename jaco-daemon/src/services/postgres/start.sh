@@ -18,7 +18,7 @@ switch_data() {
         cmp -s "$old/global/pg_control" "$work/pg_control" ||
             fail "the data has changed since its conversion; deploy the old image, then this one"
         touch "$work/switching"
-        sync
+        sync -f "$volume"
     fi
 
     if [ ! -e "$work/cleared" ]; then
@@ -33,9 +33,9 @@ switch_data() {
             [ "$old" = "$PGDATA" ] || rm -f "$entry" 2>/dev/null || :
         done
         hand_over -R postgres "$kept"
-        sync
+        sync -f "$volume"
         touch "$work/cleared"
-        sync
+        sync -f "$volume"
     fi
 
     mkdir -p "$PGDATA"
@@ -44,7 +44,7 @@ switch_data() {
         [ ! -e "$entry" ] || [ -e "$target" ] || mv "$entry" "$target"
     done
     claim_data "$PGDATA"
-    sync
+    sync -f "$volume"
     rm "$work/ready"
     echo "jaco: switched to PostgreSQL $PG_MAJOR; the old data stays in $kept" >&2
 }
