@@ -58,6 +58,9 @@ upgrades() {
     sql -c 'CREATE ROLE clerk' -c 'CREATE DATABASE "odd name=" OWNER clerk' \
         -c "ALTER SYSTEM SET work_mem = '7MB'"
 
+    jaco backup create shop
+    before=$(date --utc +%FT%TZ --date '1 second')
+
     # The new version lacks this setting, so the old one returns.
     sql -c "ALTER SYSTEM SET stats_temp_directory = 'pg_stat_tmp'"
     write_project 15 /var/lib/postgresql/data
@@ -71,14 +74,15 @@ upgrades() {
     prints t sql -c "SELECT has_schema_privilege('clerk', 'public', 'CREATE')"
     prints unchanged jaco deploy
 
+    sed -i 's/=pg_stat_statements/& -c max_connections=50/' compose.yaml
+    jaco deploy
+    fails 'restore the entire deployment' jaco backup restore shop/db --at "$before"
+
     write_project 14 /var/lib/postgresql/data
     fails 'rollback shop --data' jaco deploy
     write_project 18 /var/lib/postgresql/data
     fails 'change its mount' jaco deploy
 
-    jaco backup create shop
-    before=$(date --utc +%FT%TZ --date '1 second')
-    sleep 2
     write_project 18 /var/lib/postgresql
     follow postgresql 1
     prints '^18.*7MB.*odd name=.*1002' sql -c 'SHOW server_version' -c 'SHOW work_mem' \
@@ -86,9 +90,7 @@ upgrades() {
     prints '1002 rows' get https://shop.example.com
 
     follow postgresql 2
-    sed -i 's/=pg_stat_statements/& -c max_connections=50/' compose.yaml
-    jaco deploy
-    fails 'restore the entire deployment' jaco backup restore shop/db --at "$before"
+    jaco restart shop/db
     fails . jaco rollback shop
     follow postgresql 3
     prints '^15' sql -c 'SHOW server_version'
