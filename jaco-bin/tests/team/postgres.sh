@@ -57,6 +57,13 @@ upgrades() {
     deploy_shop 14 /var/lib/postgresql/data
     sql -c 'CREATE ROLE clerk' -c 'CREATE DATABASE "odd name=" OWNER clerk' \
         -c "ALTER SYSTEM SET work_mem = '7MB'"
+    sql <<'END'
+CREATE TABLE changes (tag text);
+CREATE MATERIALIZED VIEW totals AS SELECT count(*) FROM orders;
+CREATE FUNCTION note() RETURNS event_trigger LANGUAGE plpgsql
+    AS 'BEGIN INSERT INTO public.changes VALUES (tg_tag); END';
+CREATE EVENT TRIGGER noted ON ddl_command_end EXECUTE FUNCTION note();
+END
 
     jaco backup create shop
     before=$(date --utc +%FT%TZ --date '1 second')
@@ -68,6 +75,11 @@ upgrades() {
     eventually prints '^14' sql -c 'SHOW server_version'
     sql -c 'ALTER SYSTEM RESET stats_temp_directory' -c 'INSERT INTO orders DEFAULT VALUES'
 
+    sed -i 's|=pg_stat_statements|& -c data_directory=/srv|' compose.yaml
+    expect 4 'data_directory is set' jaco deploy
+    eventually prints '^14' sql -c 'SHOW server_version'
+
+    write_project 15 /var/lib/postgresql/data
     jaco deploy
     prints '^15' sql -c 'SHOW server_version'
     prints '1001 rows' get https://shop.example.com
@@ -91,13 +103,15 @@ upgrades() {
 
     follow postgresql 2
     jaco restart shop/db
-    fails . jaco rollback shop
+    fails --data jaco rollback shop
+    fails 'cannot read its data' jaco rollback shop --old-values
     follow postgresql 3
     prints '^15' sql -c 'SHOW server_version'
     prints '1001 rows' get https://shop.example.com
 }
 
 passwords() {
+    local before
     set_store
     deploy_shop 18 /var/lib/postgresql
     jaco backup create shop
@@ -114,12 +128,27 @@ passwords() {
         -c "CREATE ROLE shop_1 LOGIN PASSWORD 'one' IN ROLE shop"
     jaco env set shop APP_USER=shop_1 APP_PASSWORD=one --apply
 
+    jaco backup create shop
+    before=$(date --utc +%FT%TZ --date '1 second')
+    sleep 2
+
     touch ~/load
     while [[ -e ~/load ]]; do get https://shop.example.com || echo failed; done >~/pages 2>&1 &
     follow postgresql 5
     rm ~/load
     wait $!
     prints '^1000 rows$' sort --unique ~/pages
+
+    fails 'drop the logins' jaco backup restore shop/db --at "$before"
+
+    # The image ignores both of these on existing data.
+    sed -i 's|{POSTGRES_PASSWORD|{POSTGRES_USER: ghost, POSTGRES_PASSWORD|' compose.yaml
+    jaco deploy
+    jaco env set shop DATABASE_PASSWORD=third-secret --apply
+    accepts third-secret
+    sed -i 's|{POSTGRES_USER|{PGDATA: /var/lib/postgresql/new, POSTGRES_USER|' compose.yaml
+    expect 4 'the volume has data' jaco deploy
+    eventually prints '1000 rows' get https://shop.example.com
 
     sql -c "ALTER ROLE postgres PASSWORD 'by-hand'"
     jaco restart shop/db --recreate

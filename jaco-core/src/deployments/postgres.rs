@@ -106,7 +106,20 @@ pub(super) fn unconverted(running: &Deployment, transfers: &[Transfer]) -> Vec<S
 
         let [current, restored] = [&running.migrated.volumes, &transfer.migrations]
             .map(|marks| Some(marks.get(volume)?.get(name)?.passed));
-        Some(service.pre_start.is_empty() && current > restored)
+        if service.pre_start.is_empty() {
+            return Some(current > restored);
+        }
+
+        // The service's steps convert only the data of the version before it.
+        Some(running.revisions.values().any(|revision| {
+            let earlier = revision.spec.services.get(name);
+            let steps = earlier.map_or(&[][..], ServiceSpec::conversion_steps);
+
+            !steps.is_empty()
+                && steps != service.conversion_steps()
+                && revision.release.has_served()
+                && revision.release.migrations.get(name).copied() > restored
+        }))
     };
 
     spec.services
@@ -114,6 +127,59 @@ pub(super) fn unconverted(running: &Deployment, transfers: &[Transfer]) -> Vec<S
         .filter(|(name, service)| is_older(name, service) == Some(true))
         .map(|(name, _)| name.clone())
         .collect()
+}
+
+/// Returns the databases that `spec` converts without a snapshot to return to.
+pub(super) fn unsaved(
+    state: &ClusterState,
+    running: &Deployment,
+    spec: &DeploymentSpec,
+) -> Vec<ServiceName> {
+    let is_unsaved = |name: &ServiceName, new: &ServiceSpec| {
+        let old = last_writer(running, name)?;
+        let (from, to) = majors(&old.container, &new.container)?;
+        let key = new.volume_of(spec.postgres_data(new)?);
+
+        Some(from < to && !key.is_some_and(|key| state.saves_before_update(spec, key)))
+    };
+
+    spec.services
+        .iter()
+        .filter(|_| running.name.is_ordinary() && running.has_ever_served())
+        .filter(|(name, new)| is_unsaved(name, new) == Some(true))
+        .map(|(name, _)| name.clone())
+        .collect()
+}
+
+/// Rejects a return to an older major version that keeps the data.
+///
+/// # Errors
+///
+/// `validation_failed`.
+pub(super) fn check_return(running: &Deployment, restored: &DeploymentSpec) -> Result<(), Error> {
+    for (name, service) in &restored.services {
+        if let Some(current) = last_writer(running, name)
+            && let Some((from, to)) = majors(&current.container, &service.container)
+            && to < from
+            && restored.postgres_data(service).is_some()
+        {
+            return Err(refusal(name, from, to, &older_version(restored)));
+        }
+    }
+    Ok(())
+}
+
+fn older_version(spec: &DeploymentSpec) -> String {
+    format!(
+        "the older version cannot read its data; `jaco rollback {} --data` brings back the data \
+         from before the upgrade",
+        spec.name
+    )
+}
+
+fn refusal(name: &ServiceName, from: u32, to: u32, reason: &str) -> Error {
+    let message = format!("{name} cannot change from PostgreSQL {from} to {to}: {reason}");
+    Error::invalid("image", message)
 }
 
 /// Rejects the changes of a major version that cannot work, before the database stops for them.
@@ -145,7 +211,7 @@ pub(super) fn check(running: &Deployment, spec: &DeploymentSpec) -> Result<(), E
         }
 
         let mut unnamed = replica.observed.volumes.iter();
-        let refusal = if let Some(path) =
+        let reason = if let Some(path) =
             unnamed.find(|path| new.keeps(path) && has_data(&old.container, from, path))
         {
             format!(
@@ -155,11 +221,7 @@ pub(super) fn check(running: &Deployment, spec: &DeploymentSpec) -> Result<(), E
         } else if new_volume.is_none() {
             continue;
         } else if to < from {
-            format!(
-                "the older version cannot read its data; `jaco rollback {} --data` brings back the \
-                 data from before the upgrade",
-                spec.name
-            )
+            older_version(spec)
         } else if from < VERSIONED_FOLDERS_SINCE && is_outside_mount(&new.container, to) {
             format!(
                 "the new image keeps its data elsewhere; in the compose file, change its mount \
@@ -169,8 +231,7 @@ pub(super) fn check(running: &Deployment, spec: &DeploymentSpec) -> Result<(), E
             continue;
         };
 
-        let message = format!("{name} cannot change from PostgreSQL {from} to {to}: {refusal}");
-        return Err(Error::invalid("image", message));
+        return Err(refusal(name, from, to, &reason));
     }
     Ok(())
 }

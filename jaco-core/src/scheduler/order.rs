@@ -18,6 +18,7 @@ pub fn update_notices(state: &ClusterState, spec: &DeploymentSpec) -> Vec<Notice
     let replaced = spec.services.iter().filter(|(name, service)| {
         let mut replicas = deployment.replicas_of(name);
         service.kind == ServiceKind::Service
+            && service.conversion_steps().is_empty()
             && replicas.any(|old| old.phase == Phase::Active && old.spec_hash != service.spec_hash)
     });
 

@@ -40,9 +40,18 @@ fn version_18() -> String {
     with_image("postgres:18").replace("/data'", "'")
 }
 
-/// Deploys a compose file as the daemon does, or returns the message of its refusal.
+/// Deploys a compose file to a cluster without a store.
 fn deploy(cluster: &mut Cluster, compose: &str) -> Result<(), String> {
+    deploy_accepting(cluster, compose, &["db"])
+}
+
+/// Deploys a compose file as the daemon does, or returns the message of its refusal.
+fn deploy_accepting(cluster: &mut Cluster, compose: &str, accepted: &[&str]) -> Result<(), String> {
     let mut bundle = Project::default().resolve(JACO, compose).bundle.unwrap();
+    bundle
+        .accepted
+        .subjects
+        .extend(accepted.iter().map(ToString::to_string));
     let mut spec = parse(&bundle).unwrap();
     let state = &cluster.state;
 
@@ -201,13 +210,14 @@ fn change_that_cannot_work_is_refused() {
     for (compose, reason) in [
         (with_image("postgres:14"), "jaco rollback shop --data"),
         (with_image("postgres:18"), "change its mount"),
+        (version_18(), "without a snapshot"),
         (SHOP.replace("/data'", "'"), "no longer has its data"),
         (
             version_18().replace("{db: {}}", "{db: {name: other}}"),
             "no longer has its data",
         ),
     ] {
-        let message = deploy(&mut deployed("", SHOP), &compose).unwrap_err();
+        let message = deploy_accepting(&mut deployed("", SHOP), &compose, &[]).unwrap_err();
         assert!(message.contains(reason), "{message}");
     }
 }
@@ -241,4 +251,11 @@ fn tool_that_shares_the_data_gets_no_script() {
 
     assert_eq!(start_arguments(&cluster, "tool", &official()), None);
     assert!(start_arguments(&cluster, "db", &official()).is_some());
+}
+
+#[test]
+fn moved_mount_is_no_loss_in_an_upgrade() {
+    let message = deploy_accepting(&mut deployed("", SHOP), &version_18(), &[]).unwrap_err();
+
+    assert!(!message.contains("no longer has its data"), "{message}");
 }

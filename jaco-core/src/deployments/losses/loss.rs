@@ -80,6 +80,8 @@ pub enum Loss {
     },
     /// A database gets data that was written with other secrets or variables.
     OldPassword { service: ServiceName },
+    /// A database gets a new major version, and no snapshot has its old data.
+    UnsavedUpgrade { service: ServiceName },
     /// A database gets data from before its last major upgrade.
     OlderPostgres { service: ServiceName },
     /// A deployment gets the data of one that is named after it, as if the names were swapped.
@@ -138,6 +140,7 @@ impl Loss {
             | Self::Networks { service }
             | Self::OldPassword { service }
             | Self::OlderPostgres { service }
+            | Self::UnsavedUpgrade { service }
             | Self::WiderAccess { service, .. }
             | Self::Ports { service } => service.to_string(),
             Self::OpenPort { port, .. }
@@ -211,11 +214,14 @@ impl Loss {
                 .into(),
             Self::OutdatedMount { .. } => "give that folder an absolute path".into(),
             Self::OldPassword { .. } => {
-                "afterwards, set that password in the database with `jaco exec`".into()
+                "afterwards, set that password in the database with `jaco exec` unless it is \
+                 POSTGRES_PASSWORD, and drop the logins that were removed since"
+                    .into()
             }
             Self::OlderPostgres { .. } => {
                 "restore the entire deployment, which brings back the old image too".into()
             }
+            Self::UnsavedUpgrade { .. } => "give its volume backups, in a store".into(),
             Self::OwnData { .. } => "--into names the deployment that is overwritten".into(),
             Self::WiderAccess { .. } => "to run the old code without that, deploy it".into(),
             Self::LoginServer { .. } => "name another server in `forward_auth`".into(),
@@ -337,6 +343,10 @@ impl fmt::Display for Loss {
                 f,
                 "the data for {service} is from before its last image, and does not start if that \
                  has another major version"
+            ),
+            Self::UnsavedUpgrade { service } => write!(
+                f,
+                "{service} gets a new major version without a snapshot, so no rollback can undo it"
             ),
             Self::WiderAccess { service, access } => write!(f, "{service} {access}"),
             Self::Variable { name } => write!(f, "the variable {name:.200} loses its value"),

@@ -24,6 +24,7 @@ pub use project::{check_generated_settings, check_new_project, check_project_nam
 
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Deployment;
+use crate::deployments::postgres;
 use crate::error::Error;
 use crate::ingress::login_servers;
 use crate::manifest::Bundle;
@@ -58,6 +59,9 @@ pub fn find(state: &ClusterState, bundle: &Bundle, spec: &DeploymentSpec) -> Vec
         losses.extend(project::find(running, bundle, spec));
         losses.extend(files::find(running, bundle, spec));
         losses.extend(data::find(state, running, bundle, spec));
+
+        let databases = postgres::unsaved(state, running, spec).into_iter();
+        losses.extend(databases.map(|service| Loss::UnsavedUpgrade { service }));
 
         let servers = login_servers::taken_over(state, running.spec(), spec);
         losses.extend(servers.map(|(domain, owner)| Loss::LoginServer {

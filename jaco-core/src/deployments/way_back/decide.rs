@@ -86,6 +86,13 @@ fn check(
         rules::check_revision(state, &files.spec, &caller.rights)?;
         deploy::check(state, &files.spec, caller)?;
         deploy::may_use_files(state, caller, &files.spec)?;
+
+        if let Ok(running) = live(state, name)
+            && name.is_ordinary()
+            && resolved.transfers.is_empty()
+        {
+            postgres::check_return(running, &files.spec)?;
+        }
     }
 
     let accepted = AcceptedLosses {

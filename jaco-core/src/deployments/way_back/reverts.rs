@@ -189,9 +189,13 @@ fn target(
         Err(database) => Some(database),
     };
     if let Some(database) = database {
+        let service = deployment.spec().services.get(database);
+        let is_converted = service.is_some_and(|own| !own.conversion_steps().is_empty());
+        let scope = if is_converted { " --data" } else { "" };
+
         cause.message += &format!(
             "; {database} keeps its new image, which may have converted its data: see `jaco \
-             rollback {} --to {} --dry-run`",
+             rollback {}{scope} --to {} --dry-run`",
             deployment.name, healthy.number
         );
     }

@@ -50,9 +50,15 @@ pub(super) fn rotated_services(
     let at = own.filter_map(|transfer| transfer.data_at).min()?;
 
     let revisions = || running.revisions.values();
-    let written_by = match cause {
-        // The snapshot before an update is taken after the update's revision was created.
-        Some(RevisionCause::Rollback(to)) => running.revisions.get(to),
+
+    // The snapshot before an update is taken after the update's revision was created.
+    let saved_by = running.undo_points().find(|point| {
+        let mut snapshots = point.data.snapshots.values();
+        snapshots.any(|snapshot| snapshot.at == at)
+    });
+    let written_by = match (cause, saved_by) {
+        (Some(RevisionCause::Rollback(to)), _) => running.revisions.get(to),
+        (_, Some(point)) => running.revisions.get(&point.data.base),
         _ => revisions()
             .rfind(|revision| revision.at <= at)
             .or_else(|| revisions().next()),
@@ -71,13 +77,38 @@ pub(super) fn rotated_services(
         }
     };
 
-    let services = renewed.services.keys();
-    Some(
-        services
-            .filter(|name| renewed.changes_service(saved, name))
-            .cloned()
-            .collect(),
-    )
+    let mut rotated = Vec::new();
+    for (name, service) in &renewed.services {
+        if renewed.changes_service(saved, name) {
+            rotated.push(name.clone());
+        }
+
+        // PostgreSQL also has the logins of its clients, which its own settings do not show.
+        let before = saved.services.get(name);
+        if before.is_some_and(|before| has_other_login(before, service)) {
+            let used = renewed.used_by_migration(name).into_iter();
+            let databases =
+                used.filter(|used| renewed.postgres_data(&renewed.services[*used]).is_some());
+            rotated.extend(databases.cloned());
+        }
+    }
+    Some(rotated)
+}
+
+/// Returns true if a file differs, or a variable whose name suggests that it has a password.
+fn has_other_login(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let is_login = |name: &str| {
+        let name = name.to_ascii_uppercase();
+        ["PASS", "PWD", "URL", "URI", "DSN", "CONN"]
+            .iter()
+            .any(|part| name.contains(part))
+    };
+    let mut variables = new.container.environment.iter();
+
+    !files(old).eq(files(new))
+        || variables.any(|(name, value)| {
+            is_login(name) && old.container.environment.get(name) != Some(value)
+        })
 }
 
 /// Returns the services whose secrets or variables differ from those in the deployment whose

@@ -213,9 +213,15 @@ fn of_revision(
             return of_revision(state, deployment, order, scope, earlier);
         }
 
+        let mut values = release.files.kept.iter();
+        let flag = if values.any(|value| matches!(value, KeptValue::Image(_))) {
+            "--data to take that back with its data, or else --old-values"
+        } else {
+            "--old-values to take that back"
+        };
         let message = format!(
             "revision {to} differs only in what a rollback keeps: {kept}; name one with other code \
-             in --to, or pass --old-values to take that back"
+             in --to, or pass {flag}"
         );
         return Err(no_previous_revision(deployment, message));
     }

@@ -1,6 +1,9 @@
 # shellcheck shell=sh disable=SC2154
 # The first step of an upgrade, in the new image: asks for a dump if the volume has other data.
 
+[ -x "$volume" ] ||
+    fail "user $(id -u) cannot read $volume; if the new image has another user ID, remove \`user\`"
+
 [ ! -e "$work/switching" ] || [ ! -e "$work/ready" ] || exit 0
 rm -rf "$work"
 

@@ -25,6 +25,15 @@ data_folders() {
     done
 }
 
+# Fails if the server would create an empty database next to the data in the volume.
+require_no_other_data() {
+    found=$(data_folders | head -n 1)
+    [ -z "$found" ] ||
+        fail "the volume has data of PostgreSQL $(version_of "$found") in $found, and this is" \
+            "version $PG_MAJOR with PGDATA=$PGDATA; use the image, the mount and the PGDATA" \
+            "that wrote it, or restore a newer backup"
+}
+
 # Returns 0 for an entry of a data folder that the server writes, unlike its configuration.
 is_data() {
     case ${1##*/} in

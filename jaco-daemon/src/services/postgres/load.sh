@@ -10,10 +10,7 @@ elif [ -e "$work/switching" ]; then
     fail "the switch to PostgreSQL $(cat "$work/ready") has begun; deploy that version to finish it"
 elif [ ! -s "$work/kept" ]; then
     rm -rf "$work"
-    found=$(data_folders)
-    [ -z "$found" ] || [ "$(version_of "$PGDATA")" = "$PG_MAJOR" ] ||
-        fail "PostgreSQL $PG_MAJOR would not start on the data in $found; deploy the version" \
-            "that wrote it, with its mount, and upgrade from there"
+    [ "$(version_of "$PGDATA")" = "$PG_MAJOR" ] || require_no_other_data
     exit 0
 fi
 
@@ -39,6 +36,20 @@ for entry in "$old"/*; do
 done
 hand_over -R postgres "$new"
 
+# The private server overrides these paths, but the service's own will use them.
+for name in data_directory hba_file ident_file; do
+    path=$(as_server postgres -D "$new" "$@" -C $name) ||
+        fail "PostgreSQL $PG_MAJOR does not start with these settings"
+
+    case $name:$path/ in
+        *:"$new"/* | *:"$PGDATA"/*) ;;
+        *_file:*) [ -f "$path" ] && [ "${path%/*}" != "$old" ] ;;
+        *) false ;;
+    esac || fail "$name is set to $path, and the data moves to $PGDATA; change that setting"
+done
+
+# An event trigger must not fire for the rest of the load.
+PGOPTIONS="$PGOPTIONS -c session_replication_role=replica"
 start_server "$new" "$@" -c archive_mode=off -c fsync=off -c full_page_writes=off
 
 # The dump creates postgres and template1 again, with their settings and contents.
@@ -55,7 +66,8 @@ for dump in "$work/databases"/*; do
     sql --file "$dump/after.sql" --command ANALYZE
     inventory >"$dump/loaded"
     cmp -s "$dump/inventory" "$dump/loaded" ||
-        fail "the converted $PGDATABASE has other rows than the original, which is unchanged"
+        fail "the converted $PGDATABASE differs from the original, which is unchanged, in:" \
+            "$(sort "$dump/inventory" "$dump/loaded" | uniq -u | head -n 6)"
 done
 
 sql --dbname template1 --command 'DROP DATABASE "jaco upgrade"'

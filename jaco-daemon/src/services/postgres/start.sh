@@ -97,11 +97,14 @@ set_password() {
     prepare_tools
     claim_data "$PGDATA"
 
-    statement="format('ALTER ROLE %I PASSWORD %L', $(sql_text "$role"), $(sql_text "$password"))"
-    echo "DO \$\$ BEGIN EXECUTE $statement; END \$\$" | single_user "$PGDATA" "$@" ||
-        fail "cannot give the new POSTGRES_PASSWORD to POSTGRES_USER, which is $role"
+    # The image ignores a later POSTGRES_USER, so the password is then that of the first one.
+    single_user "$PGDATA" "$@" <<END || fail "cannot set the new POSTGRES_PASSWORD"
+DO \$\$ BEGIN EXECUTE format('ALTER ROLE %I PASSWORD %L', \
+(SELECT rolname FROM pg_authid WHERE rolname = $(sql_text "$role") OR oid = 10 \
+ORDER BY oid DESC LIMIT 1), $(sql_text "$password")); END \$\$
+END
     rm -rf "$scratch"
-    echo "jaco: changed the password of $role" >&2
+    echo "jaco: applied the new POSTGRES_PASSWORD" >&2
 }
 
 # A password that was set with SQL stays until POSTGRES_PASSWORD changes.
@@ -125,6 +128,8 @@ password=$(setting "${POSTGRES_PASSWORD:-}" "${POSTGRES_PASSWORD_FILE:-}")
 version=$(version_of "$PGDATA")
 
 if [ -z "$version" ]; then
+    [ "$skipped" = - ] || require_no_other_data
+
     # initdb needs an empty folder, so the record follows once a server has started.
     if [ -n "$password" ] && [ "$skipped" != - ]; then
         (
@@ -134,7 +139,7 @@ if [ -z "$version" ]; then
     fi
 elif [ "$version" != "$PG_MAJOR" ]; then
     echo "jaco: this is PostgreSQL $PG_MAJOR, and the data is that of $version; deploy an image" \
-        "of $version, from which the next deploy can upgrade" >&2
+        "of $version, or restore a newer backup" >&2
 elif [ -n "$password" ] && [ ! -e "$PGDATA/standby.signal" ] &&
     [ ! -e "$PGDATA/recovery.signal" ]; then
     apply_password "$@"
