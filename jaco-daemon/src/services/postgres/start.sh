@@ -128,7 +128,7 @@ password=$(setting "${POSTGRES_PASSWORD:-}" "${POSTGRES_PASSWORD_FILE:-}")
 version=$(version_of "$PGDATA")
 
 if [ -z "$version" ]; then
-    [ "$skipped" = - ] || require_no_other_data
+    require_no_other_data
 
     # initdb needs an empty folder, so the record follows once a server has started.
     if [ -n "$password" ] && [ "$skipped" != - ]; then
