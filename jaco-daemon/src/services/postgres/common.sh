@@ -88,5 +88,6 @@ single_user() {
     as_server postgres --single "$@" -D "$folder" -c data_directory="$folder" -c exit_on_error=on \
         -c log_statement=none -c log_min_duration_statement=-1 -c log_min_error_statement=panic \
         -c log_checkpoints=off -c log_error_verbosity=terse -c synchronous_commit=local \
-        -c pg_stat_statements.track_utility=off -c default_transaction_read_only=off template1 >/dev/null
+        -c pg_stat_statements.track_utility=off -c default_transaction_read_only=off \
+        template1 >/dev/null
 }
