@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::container_spec::Hook;
-use super::postgres::ConversionStep;
 use super::route_rules::BasicAuth;
 use super::schedule::Schedule;
 use crate::values::id::ServiceName;
@@ -77,6 +76,18 @@ pub struct PreStartStep {
     /// The part of a PostgreSQL upgrade, for a step that JACO has added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conversion: Option<ConversionStep>,
+}
+
+/// A step of PostgreSQL's major upgrade, which runs as a step of `pre_start`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ConversionStep {
+    /// Compares the version of the data with that of the new image.
+    Check,
+    /// Dumps the data with the old image.
+    Dump,
+    /// Loads the dump with the new image, and verifies the result.
+    Load,
 }
 
 /// The container keys that a step sets for itself.

@@ -1,9 +1,7 @@
 //! Recognizes PostgreSQL in a service's settings, and describes the steps of its major upgrade.
 
-use serde::{Deserialize, Serialize};
-
 use super::container_spec::Hook;
-use super::extras::PreStartStep;
+use super::extras::{ConversionStep, PreStartStep};
 use super::spec::{ContainerSpec, DeploymentSpec, Mount, MountSource, ServiceKind, ServiceSpec};
 use super::storage::is_inside;
 use crate::values::image_reference::Reference;
@@ -19,18 +17,6 @@ const IMAGES: [&str; 2] = ["postgis", "postgres"];
 
 const PASSWORD: &str = "POSTGRES_PASSWORD";
 const PASSWORD_FILE: &str = "POSTGRES_PASSWORD_FILE";
-
-/// A step of a major upgrade, which runs as a step of `pre_start`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ConversionStep {
-    /// Compares the version of the data with that of the new image.
-    Check,
-    /// Dumps the data with the old image.
-    Dump,
-    /// Loads the dump with the new image, and verifies the result.
-    Load,
-}
 
 impl ContainerSpec {
     /// Returns the major version of PostgreSQL, if the tag shows it.

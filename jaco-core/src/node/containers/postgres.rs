@@ -6,7 +6,8 @@
 
 use super::DesiredReplica;
 use crate::cluster::engine::ImageDefaults;
-use crate::manifest::postgres::{ConversionStep, OLD_POSTGRES_DATA, is_postgres_command};
+use crate::manifest::extras::ConversionStep;
+use crate::manifest::postgres::{OLD_POSTGRES_DATA, is_postgres_command};
 use crate::manifest::spec::{ContainerSpec, ServiceKind};
 
 /// A script for the image of PostgreSQL.

@@ -12,7 +12,7 @@
 //!
 //! Until `switching`, the old version can start, and then deletes the folder.
 
-use jaco_core::manifest::postgres::ConversionStep;
+use jaco_core::manifest::extras::ConversionStep;
 use jaco_core::node::containers::DesiredReplica;
 use jaco_core::node::containers::postgres::{self, PostgresScript};
 use jaco_core::ports::container_runtime::{ContainerRequest, ContainerRuntime, RuntimeError};
