@@ -32,7 +32,7 @@ services:
   db:
     image: $REGISTRY/postgres:$1
     command: -c shared_preload_libraries=pg_stat_statements
-    environment: {POSTGRES_PASSWORD: \$DATABASE_PASSWORD}
+    environment: {${DATA:-}POSTGRES_PASSWORD: \$DATABASE_PASSWORD}
     volumes: ['db:$2']
     healthcheck: {test: pg_isready -h 127.0.0.1, interval: 1s, start_period: 1m}
 END
@@ -113,7 +113,7 @@ END
 passwords() {
     local before
     set_store
-    deploy_shop 18 /var/lib/postgresql
+    DATA='PGDATA: /var/lib/postgresql/a/b/c, ' deploy_shop 18 /var/lib/postgresql
     jaco backup create shop
 
     follow postgresql 4
@@ -141,12 +141,12 @@ passwords() {
 
     fails 'drop the logins' jaco backup restore shop/db --at "$before"
 
-    # The image ignores both of these on existing data.
-    sed -i 's|{POSTGRES_PASSWORD|{POSTGRES_USER: ghost, POSTGRES_PASSWORD|' compose.yaml
+    # The image would ignore the new user, and start empty without its PGDATA.
+    sed -i 's|POSTGRES_PASSWORD|POSTGRES_USER: ghost, &|' compose.yaml
     jaco deploy
     jaco env set shop DATABASE_PASSWORD=third-secret --apply
     accepts third-secret
-    sed -i 's|{POSTGRES_USER|{PGDATA: /var/lib/postgresql/new, POSTGRES_USER|' compose.yaml
+    sed -i 's|PGDATA: [^,]*, ||' compose.yaml
     expect 4 'the volume has data' jaco deploy
     eventually prints '1000 rows' get https://shop.example.com
 

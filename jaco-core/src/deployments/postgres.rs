@@ -145,7 +145,7 @@ pub(super) fn unsaved(
 
     spec.services
         .iter()
-        .filter(|_| running.name.is_ordinary() && running.has_ever_served())
+        .filter(|_| running.name.is_ordinary())
         .filter(|(name, new)| is_unsaved(name, new) == Some(true))
         .map(|(name, _)| name.clone())
         .collect()

@@ -19,10 +19,9 @@ version_of() {
 
 # Prints the folders of the volume that have data, except those that an upgrade has set aside.
 data_folders() {
-    for folder in "$volume" "$volume"/* "$volume"/*/docker; do
-        case $folder in *.before-upgrade) continue ;; esac
-        if [ -s "$folder/PG_VERSION" ] && [ -d "$folder/global" ]; then echo "$folder"; fi
-    done
+    find "$volume" -mindepth 1 -maxdepth 7 \
+        '(' -name base -o -name .jaco-upgrade -o -name '*.before-upgrade' ')' -prune \
+        -o -path '*/global/pg_control' -print 2>/dev/null | sed 's|/global/pg_control$||'
 }
 
 # Fails if the server would create an empty database next to the data in the volume.
