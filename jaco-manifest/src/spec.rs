@@ -359,6 +359,11 @@ impl ServiceSpec {
         }
     }
 
+    /// Returns the hash that the files give the service, whatever the cluster's secrets are.
+    pub fn hash_of_files(&self) -> &SpecHash {
+        self.manifest_hash.as_ref().unwrap_or(&self.spec_hash)
+    }
+
     /// Returns true if an anonymous volume at `path` outlives its container. Always false for jobs.
     pub fn keeps(&self, path: &str) -> bool {
         self.kind == ServiceKind::Service && !self.disposable.contains(path)

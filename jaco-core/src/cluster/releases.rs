@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::migrations::MigrationVersions;
-use crate::id::{Identity, ServiceName, SpecHash};
+use crate::id::{Identity, ServiceName};
 use crate::manifest::spec::{DeploymentSpec, ServiceSpec};
 use crate::time::Timestamp;
 
@@ -132,12 +132,10 @@ pub(super) fn changed_versions<'a>(
     old: &DeploymentSpec,
     new: &'a DeploymentSpec,
 ) -> impl Iterator<Item = &'a ServiceName> {
-    fn version(service: &ServiceSpec) -> &SpecHash {
-        service.manifest_hash.as_ref().unwrap_or(&service.spec_hash)
-    }
-
     new.services
         .iter()
-        .filter(|(name, service)| old.services.get(*name).map(version) != Some(version(service)))
+        .filter(|(name, service)| {
+            old.services.get(*name).map(ServiceSpec::hash_of_files) != Some(service.hash_of_files())
+        })
         .map(|(name, _)| name)
 }

@@ -40,9 +40,11 @@ pub fn add_conversions(state: &ClusterState, spec: &mut DeploymentSpec) {
         };
 
         // The same files make no new revision, and still convert a backup of the old version.
-        let current = running.spec().services.get(&name).filter(|current| {
-            *current.manifest_hash.as_ref().unwrap_or(&current.spec_hash) == new.spec_hash
-        });
+        let current = running
+            .spec()
+            .services
+            .get(&name)
+            .filter(|current| current.hash_of_files() == new.hash_of_files());
         let majors = majors(&old.container, &new.container);
 
         if let Some(current) = current.filter(|current| !current.conversion_steps().is_empty()) {

@@ -84,7 +84,7 @@ pub enum Loss {
     UnsavedUpgrade { service: ServiceName },
     /// A database gets data from before its last major upgrade.
     OlderPostgres { service: ServiceName },
-    /// A deployment gets the data of one that is named after it, as if the names were swapped.
+    /// A refresh whose source is named after its target, as if the names were swapped.
     OwnData {
         deployment: DeploymentName,
         origin: DeploymentName,

@@ -52,7 +52,7 @@ fn host_access(spec: &DeploymentSpec, service: &ServiceSpec) -> Vec<HostAccessDe
 /// Returns true if the parent has this service, from the same files and with the same image.
 pub(super) fn is_unchanged(parent: &DeploymentSpec, name: &ServiceName, new: &ServiceSpec) -> bool {
     parent.services.get(name).is_some_and(|old| {
-        hash_of_files(old) == hash_of_files(new) && old.container.digest == new.container.digest
+        old.hash_of_files() == new.hash_of_files() && old.container.digest == new.container.digest
     })
 }
 
@@ -206,13 +206,9 @@ fn limit_resources(service: &mut ServiceSpec, max_memory: Option<u64>) {
 
     let text = format!(
         "{} {}",
-        hash_of_files(service),
+        service.hash_of_files(),
         max_memory.unwrap_or_default()
     );
     service.manifest_hash = None;
     service.spec_hash = SpecHash::new(sha256_hex(text.as_bytes()));
-}
-
-fn hash_of_files(service: &ServiceSpec) -> &SpecHash {
-    service.manifest_hash.as_ref().unwrap_or(&service.spec_hash)
 }

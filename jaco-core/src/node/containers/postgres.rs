@@ -2,7 +2,7 @@
 //!
 //! The official image reads `POSTGRES_PASSWORD` only when it creates the data, and does not convert
 //! the data of another version. A script before its entrypoint does what is missing. It runs in the
-//! service's own container, so nothing else has the data meanwhile, and the spec hash is unchanged.
+//! service's own container, so it is the only writer of the data. The spec hash is unchanged.
 
 use super::DesiredReplica;
 use crate::cluster::engine::ImageDefaults;

@@ -23,7 +23,7 @@ const SERVER: &str = include_str!("server.sh");
 /// Runs the container's own command, after a subshell has kept the script's variables from it.
 const HAND_OVER: &str = ")\n[ $? = 0 ] || exit 1\nshift 3\nexec \"$@\"\n";
 
-/// Makes a script the entrypoint of a container, if its replica has one.
+/// Sets a container's entrypoint to the script of its replica, if there is one.
 pub(crate) async fn add_script(
     runtime: &dyn ContainerRuntime,
     wanted: &DesiredReplica,
