@@ -44,20 +44,18 @@ mod spellings;
 mod ssh;
 mod systemd;
 
-pub use args::Cli;
-pub use commands::console::SharedConsole;
-pub use completion::complete;
-pub use exit::Failure;
-
 use std::ffi::OsString;
 
+pub use args::Cli;
+use args::{CliCommand, Format, GetCommand, environment};
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches};
+pub use commands::console::SharedConsole;
+pub use completion::complete;
+use context::Context;
+pub use exit::Failure;
 use futures::future::LocalBoxFuture;
 use jaco_core::manifest::spec::FileKind;
-
-use args::{CliCommand, Format, GetCommand, environment};
-use context::Context;
 use ports::CliPorts;
 use printer::Printer;
 
@@ -219,8 +217,9 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Rm(args) => commands::revisions::rm(context, args).await,
         CliCommand::Undelete {
             deployment,
+            accept_loss,
             waiting,
-        } => commands::revisions::undelete(context, deployment, waiting).await,
+        } => commands::revisions::undelete(context, deployment, accept_loss, waiting).await,
         CliCommand::Rollback(args) => commands::rollback::run(context, args).await,
         CliCommand::Rollout(command) => commands::rollout::run(context, command).await,
         CliCommand::History(args) => commands::history::run(context, args).await,

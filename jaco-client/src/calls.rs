@@ -59,7 +59,7 @@ calls! {
         update_image = ReleasesClient::update_image(UpdateImageRequest)
             -> deployments::view::changes::AppliedRevision;
         /// Brings back a deployment that was deleted in the last week.
-        undelete = ReleasesClient::undelete(NameRequest)
+        undelete = ReleasesClient::undelete(UndeleteRequest)
             -> deployments::view::changes::AppliedRevision;
         /// Promotes the canaries of a deployment.
         promote_rollout = DeployClient::promote_rollout(PromoteRequest)

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use jaco_core::cluster::engine::Disk;
+
 /// The space that a worker leaves to the services: a twentieth of the disk, at most 1 GiB.
 const RESERVE_DIVISOR: u64 = 20;
 const MAX_RESERVE: u64 = 1 << 30;
@@ -32,4 +34,15 @@ impl DiskSpace {
     pub(crate) fn spare(&self) -> u64 {
         self.available.saturating_sub(self.reserve)
     }
+}
+
+/// Returns the usage of the file system that has `path`.
+pub(crate) fn usage(path: &Path) -> io::Result<Disk> {
+    let stats = rustix::fs::statvfs(path)?;
+    let used = (stats.f_blocks - stats.f_bfree) * stats.f_frsize;
+
+    Ok(Disk {
+        used,
+        size: used + stats.f_bavail * stats.f_frsize,
+    })
 }

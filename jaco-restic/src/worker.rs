@@ -9,12 +9,12 @@ use jaco_core::ports::volume_worker::{
 };
 
 use crate::capture::Capture;
-use crate::failure::{JobResult, Warnings};
+use crate::failure::{IoContext, JobResult, Warnings};
 use crate::marks::MarkFolder;
 use crate::repository::{FileCalls, Repository, RepositoryFolder, prune, repair};
 use crate::restore::{Restore, VolumePlace};
 use crate::tree::RootIds;
-use crate::{edits, import};
+use crate::{disk, edits, import};
 
 /// The surroundings of a worker.
 pub struct WorkerHost {
@@ -134,6 +134,10 @@ impl Worker {
                 edits::set_owners(&self.place(request).data, owners, self.host.root_ids)?;
             }
 
+            WorkerJob::Measure => {
+                let data = self.place(request).data;
+                outcome.disk = disk::usage(&data).or_cannot("measure", &data)?;
+            }
             WorkerJob::Mark(to) => {
                 outcome.generation = self
                     .marks(request)

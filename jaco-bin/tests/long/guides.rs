@@ -47,3 +47,9 @@ fn backup_restores_a_volume_and_its_deployment() {
 fn data_folder_moves_in_and_out() {
     follow("gmove", &["from_compose"]);
 }
+
+#[test]
+#[ignore = "run by `make check NAME=guides`"]
+fn undelete_refuses_variables_that_were_replaced() {
+    Team::form(bed("gundel", 1)).run("undo", "undelete_after_rotation");
+}

@@ -83,6 +83,23 @@ main() {
     fails exists jaco undelete shop
 }
 
+undelete_after_rotation() {
+    write_shop
+    echo 'environment: [cluster]' >>jaco.yaml
+    echo "    environment: [KEY=\$KEY]" >>compose.yaml
+    jaco env set shop KEY=leaked-value
+    jaco deploy
+    jaco delete shop --wait
+
+    jaco env set shop KEY=fresh-value
+    fails 'old values.*--accept-loss cluster' jaco undelete shop
+    omits shop-web docker ps
+
+    jaco undelete shop --accept-loss cluster
+    jaco env apply shop
+    prints fresh-value jaco exec shop/web -- env
+}
+
 protection() {
     local values='echo $PASSWORD $(cat /run/secrets/token /run/secrets/key)'
     write_shop

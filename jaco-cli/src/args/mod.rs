@@ -170,6 +170,9 @@ pub(crate) enum CliCommand {
     Undelete {
         /// Deployment name (default: the deployment of ./jaco.yaml)
         deployment: Option<String>,
+        /// Start without the variables that were stored since; the error lists the name
+        #[arg(long, value_name = "NAME", value_delimiter = ',')]
+        accept_loss: Vec<String>,
         #[command(flatten)]
         waiting: WaitArgs,
     },

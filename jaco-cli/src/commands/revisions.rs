@@ -62,11 +62,16 @@ pub(crate) async fn delete(context: &Context, args: DeleteArgs) -> Result<(), Fa
 pub(crate) async fn undelete(
     context: &Context,
     deployment: Option<String>,
+    accept_loss: Vec<String>,
     waiting: WaitArgs,
 ) -> Result<(), Failure> {
     let deployment: &str = &deployment_or_local(context, deployment).await?;
     let client = client(&context.global)?;
-    let applied = with_retries(|| client.undelete(named(&deployment.into()))).await?;
+    let request = messages::UndeleteRequest {
+        name: deployment.to_owned(),
+        accept_loss,
+    };
+    let applied = with_retries(|| client.undelete(request.clone())).await?;
     super::source::note_pause(context, &client, deployment).await;
 
     let line = revision(&applied);

@@ -14,7 +14,7 @@ use crate::manifest::spec::{ContainerSpec, Content, VolumeSpec};
 use crate::time::Timestamp;
 
 /// The usage of a disk, in bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disk {
     pub used: u64,
     /// The total size, excluding space reserved for the superuser.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::file_calls::FileCall;
+use crate::cluster::engine::Disk;
 use crate::cluster::migrations::MigrationMarks;
 use crate::cluster::volume_copies::VolumeSnapshot;
 use crate::manifest::bind_facts::FileOwners;
@@ -80,6 +81,8 @@ pub enum WorkerJob {
     /// Marks a generation next to the volume's data, or with `None` only reads the mark into
     /// [`JobOutcome::generation`]. `Switch` and `Overwrite` remove the mark.
     Mark(Option<Timestamp>),
+    /// Measures the disk that has the volume's data.
+    Measure,
 }
 
 /// The description that is stored with a snapshot.
@@ -148,6 +151,9 @@ pub struct JobOutcome {
     /// The generation that is marked next to the volume's data.
     #[serde(default)]
     pub generation: Option<Timestamp>,
+    /// The result of `Measure`.
+    #[serde(default)]
+    pub disk: Disk,
     /// The number of the repository's files that `Repair` found missing or damaged.
     pub damaged_files: u64,
     /// Sentences for the user about what was not copied exactly: files that kept changing while

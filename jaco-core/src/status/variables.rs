@@ -99,6 +99,18 @@ pub(crate) fn outdated_notice(
     differ_from(state, name, restored).then(|| Notice::OlderVariables { name: name.clone() })
 }
 
+/// Returns true if variables were stored after a deletion, and the files that come back lack them.
+pub(crate) fn changed_since_deletion(
+    state: &ClusterState,
+    name: &DeploymentName,
+    restored: &Bundle,
+) -> bool {
+    let times = state.variables.get(name).zip(state.deleted.get(name));
+
+    times.is_some_and(|(stored, deletion)| stored.at >= deletion.at)
+        && differ_from(state, name, restored)
+}
+
 /// Returns the next step if the current revision lacks the stored variables.
 pub(super) fn pending_advice(state: &ClusterState, deployment: &Deployment) -> Option<String> {
     if !differ_from(state, &deployment.name, &deployment.revision().bundle) {

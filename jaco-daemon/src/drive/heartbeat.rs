@@ -25,6 +25,7 @@ use crate::config::Config;
 use crate::member::LocalMember;
 use crate::ports::LocalHost;
 use crate::services::keys::KeyService;
+use crate::services::volumes::VolumeService;
 use crate::signals::{NetworkFacts, Signals};
 use crate::supervisor::{LoopSpec, Reconciler, Supervisor, Wake};
 
@@ -43,6 +44,7 @@ pub(super) struct HeartbeatLoop {
     /// Hex SHA-256 of the public key of this node's certificate.
     pub(super) key_hash: String,
     pub(super) facts: Arc<dyn LocalHost>,
+    pub(super) volumes: Arc<VolumeService>,
     pub(super) host: HostSurvey,
     pub(super) engine: EngineWatch,
 }
@@ -85,6 +87,7 @@ impl Reconciler for HeartbeatLoop {
             .problems(engine.is_some(), member.clock.now());
         problems.extend(self.host.problems.clone());
         problems.extend(self.engine.problem());
+        problems.extend(host::full_volume_disks(&self.volumes.presence.own_disks()));
 
         let network = self.network.borrow_and_update().clone();
         let report = NodeReport {

@@ -380,6 +380,8 @@ fn start_container_loops(
 
     let volume = cleanup::VolumeLoop {
         member: member.clone(),
+        volumes: Arc::clone(&node.volumes),
+        measured_at: tokio::time::Instant::now(),
         unnamed: Arc::clone(&node.unnamed),
     };
     supervisor.spawn_loop(member, volume);
@@ -417,6 +419,7 @@ fn start_reporting_loops(
         network: node.signals.network.subscribe(),
         key_hash: node.key_hash.clone(),
         facts: Arc::clone(&node.facts),
+        volumes: Arc::clone(&node.volumes),
         host: Default::default(),
     };
     supervisor.spawn_loop(member, heartbeat);

@@ -6,9 +6,8 @@ use std::sync::{Arc, Weak};
 use async_trait::async_trait;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{RepositoryFiles, VolumeWorker, WorkerMounts};
-use jaco_core::ports::volume_worker::SnapshotLabel;
 use jaco_core::ports::volume_worker::{
-    JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
+    JobFailure, JobFailureKind, JobOutcome, JobRequest, SnapshotLabel, WorkerJob,
 };
 
 use super::absent::UNSUPPORTED;
@@ -126,7 +125,7 @@ impl FakeWorker {
                 })?;
             }
 
-            WorkerJob::RequireRemovable => {}
+            WorkerJob::RequireRemovable | WorkerJob::Measure => {}
             WorkerJob::Verify(id) => drop(folder.load(id).await?),
             WorkerJob::Repair => {
                 folder.require().await?;

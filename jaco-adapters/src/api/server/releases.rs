@@ -86,9 +86,13 @@ impl Releases for Api {
         answer(&receiver::list(&*self.state_after_write().await?))
     }
 
-    async fn undelete(&self, request: Request<proto::NameRequest>) -> JsonReply<AppliedRevision> {
+    async fn undelete(
+        &self,
+        request: Request<proto::UndeleteRequest>,
+    ) -> JsonReply<AppliedRevision> {
         let (caller, request) = self.authenticated(request)?;
-        let order = RollbackOrder::of(request.name.into(), RollbackTarget::Deleted);
+        let mut order = RollbackOrder::of(request.name.into(), RollbackTarget::Deleted);
+        order.terms.accepted.extend(request.accept_loss);
 
         let applied = way_back::roll_back(&*self.control_plane, &caller, &order);
         answer(&applied.await.map_err(refuse)?)

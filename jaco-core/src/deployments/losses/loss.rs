@@ -104,6 +104,8 @@ pub enum Loss {
     UnreadVariable { name: String },
     /// The deployment has stored variables, and its services would get other values.
     IgnoredStore { deployment: DeploymentName },
+    /// A deleted deployment starts with variables that a person has replaced since.
+    ReplacedVariables { deployment: DeploymentName },
     /// The running release ignores `.env`, which would now set these variables.
     EnvFileRead { names: String },
 }
@@ -129,7 +131,7 @@ impl Loss {
             Self::Project { deployment, .. } | Self::OwnData { deployment, .. } => {
                 deployment.to_string()
             }
-            Self::IgnoredStore { .. } => "cluster".to_owned(),
+            Self::IgnoredStore { .. } | Self::ReplacedVariables { .. } => "cluster".to_owned(),
             Self::EnvFileRead { .. } => ".env".to_owned(),
             Self::Settings { .. } => "jaco.yaml".to_owned(),
             Self::Data { service, .. }
@@ -222,6 +224,9 @@ impl Loss {
                 "restore the entire deployment, which brings back the old image too".into()
             }
             Self::UnsavedUpgrade { .. } => "give its volume backups, in a store".into(),
+            Self::ReplacedVariables { .. } => {
+                "deploy its files instead, or run `jaco env apply` afterwards".into()
+            }
             Self::OwnData { .. } => "--into names the deployment that is overwritten".into(),
             Self::WiderAccess { .. } => "to run the old code without that, deploy it".into(),
             Self::LoginServer { .. } => "name another server in `forward_auth`".into(),
@@ -347,6 +352,11 @@ impl fmt::Display for Loss {
             Self::UnsavedUpgrade { service } => write!(
                 f,
                 "{service} gets a new major version without a snapshot, so no rollback can undo it"
+            ),
+            Self::ReplacedVariables { deployment } => write!(
+                f,
+                "{deployment} starts with the old values of variables that were stored since its \
+                 deletion"
             ),
             Self::WiderAccess { service, access } => write!(f, "{service} {access}"),
             Self::Variable { name } => write!(f, "the variable {name:.200} loses its value"),

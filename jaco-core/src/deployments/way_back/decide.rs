@@ -15,7 +15,7 @@ use crate::cluster::queries::expected_revision;
 use crate::cluster::releases::ReleaseOverrides;
 use crate::cluster::update::DataStage;
 use crate::cluster::volume_copies::Transfer;
-use crate::cluster::way_back::RollbackOrder;
+use crate::cluster::way_back::{RollbackOrder, RollbackTarget};
 use crate::deployments::decide::deploy::{self, audit_privileged, create_revision, live};
 use crate::deployments::decide::{deleted, files, releases, source_drift, variables};
 use crate::deployments::losses::{Loss, check_accepted, of_rollback, wider_access};
@@ -24,6 +24,7 @@ use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::ServiceName;
 use crate::ingress::decide::page_checks;
 use crate::manifest::bundle::AcceptedLosses;
+use crate::status::variables::changed_since_deletion;
 use crate::volumes::decide::records::retire_replica;
 use crate::volumes::decide::{compose_origin, hooks, transfers, update_data};
 
@@ -109,6 +110,15 @@ fn losses(
     rotated: &BTreeSet<ServiceName>,
 ) -> Vec<Loss> {
     let name = &order.deployment;
+    if order.target == RollbackTarget::Deleted
+        && let Some(release) = &resolved.release
+        && changed_since_deletion(state, name, &release.files.bundle)
+    {
+        return vec![Loss::ReplacedVariables {
+            deployment: name.clone(),
+        }];
+    }
+
     let Some(running) = live(state, name).ok().filter(|_| name.is_ordinary()) else {
         return Vec::new();
     };

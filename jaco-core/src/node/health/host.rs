@@ -19,6 +19,7 @@ const LOW: u64 = 10;
 /// The names of the disk space problems.
 const DATA_DISK: &str = "data_disk";
 const ENGINE_DISK: &str = "engine_disk";
+const VOLUME_DISK: &str = "volume_disk";
 
 /// The problem with Docker's nftables backend.
 pub const ON_NFTABLES: &str = "Docker's firewall backend is nftables, which blocks traffic \
@@ -51,7 +52,6 @@ pub struct HostLimits {
 /// Returns the host's problems by name, each with advice. The texts omit exact sizes, because every
 /// change triggers a new node report.
 pub fn problems(limits: &HostLimits) -> BTreeMap<String, HostProblem> {
-    let is_full = |disk: Disk| (disk.size - disk.used.min(disk.size)) * 100 < disk.size * LOW;
     let full = |what: &str, cure: &str| {
         HostProblem::new(format!("{what} has less than {LOW} % free"), cure)
     };
@@ -127,6 +127,24 @@ pub fn problems(limits: &HostLimits) -> BTreeMap<String, HostProblem> {
         .collect()
 }
 
+fn is_full(disk: Disk) -> bool {
+    (disk.size - disk.used.min(disk.size)) * 100 < disk.size * LOW
+}
+
+/// Returns the named problem of the volumes, by Docker name, whose own disks are full.
+pub fn full_volume_disks(disks: &BTreeMap<String, Disk>) -> Option<(String, HostProblem)> {
+    let full = disks.iter().filter(|(_, disk)| is_full(**disk));
+    let names = Vec::from_iter(full.map(|(name, _)| name.as_str())).join(", ");
+
+    (!names.is_empty()).then(|| {
+        let problem = format!("the disk of volume {names} has less than {LOW} % free");
+        (
+            VOLUME_DISK.to_owned(),
+            HostProblem::new(problem, "enlarge it, or delete data"),
+        )
+    })
+}
+
 /// Returns the named problem of a host that lacks `br_netfilter`.
 pub fn missing_bridge_netfilter() -> (String, HostProblem) {
     let text = HostProblem::new(
@@ -169,12 +187,22 @@ pub fn temporary_reserve(disk: Disk) -> u64 {
 
 /// Returns true if a problem name in a node's report refers to disk space.
 pub fn is_disk(limit: &str) -> bool {
-    [DATA_DISK, ENGINE_DISK].contains(&limit)
+    [DATA_DISK, ENGINE_DISK, VOLUME_DISK].contains(&limit)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_full_disk_of_a_volume_is_reported() {
+        let disk = |name: &str, used| (name.to_owned(), Disk { used, size: 100 });
+        assert!(full_volume_disks(&[disk("a", 90)].into()).is_none());
+
+        let (name, text) = full_volume_disks(&[disk("a", 90), disk("b", 91)].into()).unwrap();
+        assert!(is_disk(&name));
+        assert_eq!(text.problem, "the disk of volume b has less than 10 % free");
+    }
 
     #[test]
     fn unknown_disk_space_is_not_reported() {

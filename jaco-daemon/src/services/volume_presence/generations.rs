@@ -131,6 +131,18 @@ impl VolumePresence {
             return Ok(());
         }
 
+        let mut worker = self.reader(store, id).await?;
+        let read = self.read_mark(&mut *worker, id).await;
+        worker.close().await;
+        read
+    }
+
+    /// Starts a worker that has the volume mounted read-only.
+    pub(super) async fn reader(
+        &self,
+        store: &StoreService,
+        id: &OwnedVolume,
+    ) -> Result<Box<dyn VolumeWorker>, RuntimeError> {
         let volume = VolumeSpec {
             engine_name: id.1.clone(),
             labels: self.store.labels(&id.1).await?.unwrap_or_default(),
@@ -146,10 +158,7 @@ impl VolumePresence {
             is_writable: false,
         };
 
-        let mut worker = store.helpers.worker(&mounts).await?;
-        let read = self.read_mark(&mut *worker, id).await;
-        worker.close().await;
-        read
+        store.helpers.worker(&mounts).await
     }
 
     async fn read_mark(

@@ -2,16 +2,18 @@
 //! `jaco_core::volumes::presence`.
 
 mod contents;
+mod disks;
 mod generations;
 mod witnesses;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::ports::RuntimeError;
+use jaco_core::ports::container_runtime::Disk;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::volumes::OwnedVolume;
 use jaco_core::volumes::ownership::owns;
@@ -42,6 +44,8 @@ pub(crate) struct VolumePresence {
     /// The volumes whose directories have not been seen since a start or a copy failed.
     suspected: Mutex<BTreeSet<String>>,
     witnesses: Witnesses,
+    /// The usage of the disks that volumes have for themselves.
+    disks: Mutex<BTreeMap<String, Disk>>,
 }
 
 /// The volumes that the node itself is filling or removing. Docker's answers about them prove
@@ -86,6 +90,7 @@ impl VolumePresence {
             checked: Mutex::default(),
             suspected: Mutex::default(),
             witnesses: Witnesses::new(backups),
+            disks: Mutex::default(),
         })
     }
 
