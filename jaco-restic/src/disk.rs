@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use jaco_core::cluster::engine::Disk;
+use jaco_core::ports::container_runtime::Disk;
 
 /// The space that a worker leaves to the services: a twentieth of the disk, at most 1 GiB.
 const RESERVE_DIVISOR: u64 = 20;
