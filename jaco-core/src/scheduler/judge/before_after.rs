@@ -28,6 +28,8 @@ pub(super) struct BeforeAfter {
     reported: ErrorCount,
     /// The responses from the start of the update until a new replica ran.
     waiting: ErrorCount,
+    /// True if a superseded update has run. Errors in the next wait may be its own.
+    follows_update: bool,
     /// The responses while both versions ran, or a replica was down. They prove nothing.
     meanwhile: ErrorCount,
     pub(super) after: ErrorCount,
@@ -79,6 +81,8 @@ impl BeforeAfter {
     pub(super) fn restart(&mut self) {
         *self = Self {
             reported: self.before(),
+            follows_update: self.follows_update
+                || self.meanwhile.requests + self.after.requests > 0,
             ..Self::default()
         };
     }
@@ -94,7 +98,7 @@ impl BeforeAfter {
         }
 
         let UpdatePhase::Updated { is_checked } = phase else {
-            if phase == UpdatePhase::Waiting {
+            if phase == UpdatePhase::Waiting && !self.follows_update {
                 self.waiting.add(sample.all);
             } else {
                 self.meanwhile.add(sample.all);
