@@ -26,14 +26,14 @@ const RATE_AFTER_OUTAGE: f64 = 0.5;
 pub(super) struct BeforeAfter {
     /// The responses in the nodes' last reports before the update.
     reported: ErrorCount,
-    /// The responses from the start of the update until a new replica ran.
+    /// The responses from the start of the update until it could affect them.
     waiting: ErrorCount,
     /// True if a superseded update has run. Errors in the next wait may be its own.
     follows_update: bool,
     /// The responses while both versions ran, or a replica was down. They prove nothing.
     meanwhile: ErrorCount,
     pub(super) after: ErrorCount,
-    /// The consecutive good responses since a new replica has run: the latest, and the most.
+    /// The consecutive good responses since the end of `waiting`: the latest, and the most.
     good_run: u64,
     best_run: u64,
     recent: RecentResponses,
@@ -193,9 +193,9 @@ impl BeforeAfter {
 /// The version that a deployment's responses come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum UpdatePhase {
-    /// No new replica has started.
+    /// No new replica has started, and the old ones are undisturbed.
     Waiting,
-    /// Both versions run, or a replica is down.
+    /// Both versions run, a replica is down, or the old version runs on migrated data.
     Unsettled,
     /// Only new replicas run. Without health checks they may still be starting.
     Updated { is_checked: bool },
@@ -214,12 +214,14 @@ impl UpdatePhase {
             )
         });
 
-        if !has_new_version(deployment) {
-            Self::Waiting
-        } else if is_updated_and_up(state, deployment) {
+        let has_new_version = has_new_version(deployment);
+
+        if has_new_version && is_updated_and_up(state, deployment) {
             Self::Updated { is_checked }
-        } else {
+        } else if has_new_version || has_disturbed_old_version(state, deployment) {
             Self::Unsettled
+        } else {
+            Self::Waiting
         }
     }
 }
@@ -241,6 +243,26 @@ fn has_new_version(deployment: &Deployment) -> bool {
     services
         .flat_map(|name| deployment.replicas_of(name))
         .any(|replica| deployment.is_up_to_date(replica) && replica.is_started())
+}
+
+/// Returns true once the update has stopped a service or begun a migration. The errors that follow
+/// are its own, and must not excuse those of the new version.
+fn has_disturbed_old_version(state: &ClusterState, deployment: &Deployment) -> bool {
+    let hooks = &deployment.update().hooks;
+    let has_migrated = |name: &ServiceName| {
+        let mut ended = hooks.iter().filter(|hook| hook.outcome.is_some());
+        ended.any(|hook| hook.service == *name) || deployment.completed_job(name).is_some()
+    };
+    let has_old_replica = |name: &ServiceName| {
+        deployment
+            .replicas_of(name)
+            .any(|replica| replica.phase == Phase::Active && !deployment.is_up_to_date(replica))
+    };
+
+    !deployment.running_migrations(state).is_empty()
+        || deployment.rollouts.iter().any(|(name, rollout)| {
+            has_migrated(name) || rollout.was_running && !has_old_replica(name)
+        })
 }
 
 /// Returns true if no old replica is in use, and no service is missing, starting or cut off.
