@@ -1,12 +1,14 @@
 //! The marks that migrations leave on data, and what runs after that data is replaced.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::cluster::Command;
 use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed, Running};
-use jaco_core::cluster::migrations::MigrationMarks;
+use jaco_core::cluster::migrations::{MigrationMarks, MigrationVersion};
 use jaco_core::cluster::volume_copies::{CopyStep, Transfer, TransferKind, TransferStage};
+use jaco_core::cluster::way_back::{RollbackOrder, RollbackTarget, SavedRelease};
 use jaco_core::volumes::restores::RestoreOptions;
 use jaco_testkit::builders::{Cluster, revert, seen};
 
@@ -31,8 +33,21 @@ fn marks(cluster: &Cluster) -> MigrationMarks {
 
 /// Restores a snapshot whose time is the present, as if its node's clock had been ahead.
 fn restore_data_of(cluster: &mut Cluster, marks: MigrationMarks) {
+    let restore = restore_of(cluster, marks);
+
+    cluster.must(Command::VolumeCopies(CopyStep::Begin {
+        deployment: "shop".into(),
+        transfers: vec![restore],
+    }));
+    for _ in 0..2 {
+        end_stage(cluster, None);
+    }
+}
+
+fn restore_of(cluster: &Cluster, marks: MigrationMarks) -> Transfer {
     let node = shop::only(cluster, "db").node;
-    let restore = Transfer {
+
+    Transfer {
         deadline: None,
         deployment: "shop".into(),
         kind: TransferKind::Restore,
@@ -47,12 +62,30 @@ fn restore_data_of(cluster: &mut Cluster, marks: MigrationMarks) {
         options: RestoreOptions::default(),
         sources: BTreeMap::new(),
         origin: None,
+    }
+}
+
+/// Restores the release of a revision, with data that has these marks.
+fn restore_release(cluster: &mut Cluster, revision: u64, marks: MigrationMarks) {
+    let saved = &cluster.state.deployments["shop"].revisions[&revision];
+    let version = MigrationVersion {
+        created_at: saved.at,
+        revision,
+    };
+    let release = SavedRelease {
+        bundle: Arc::clone(&saved.bundle),
+        spec: Arc::clone(&saved.spec),
+        at: saved.at,
+        migrations: [("web".into(), version)].into(),
+        files: Vec::new(),
+        variables: None,
+    };
+    let target = RollbackTarget::Backup {
+        transfers: vec![restore_of(cluster, marks)],
+        release: Some(release),
     };
 
-    cluster.must(Command::VolumeCopies(CopyStep::Begin {
-        deployment: "shop".into(),
-        transfers: vec![restore],
-    }));
+    cluster.must(Command::go_back(RollbackOrder::of("shop".into(), target)));
     for _ in 0..2 {
         end_stage(cluster, None);
     }
@@ -80,6 +113,31 @@ fn restore_repeats_only_the_steps_that_its_data_lacks() {
 
     restore_data_of(&mut cluster, MigrationMarks::new());
     assert!(serving(&cluster, "web").is_empty());
+    end_hook(&mut cluster, Completed);
+    assert_eq!(serving(&cluster, "web"), ["app:2"]);
+}
+
+#[test]
+fn restored_release_runs_only_the_steps_that_its_data_lacks() {
+    let mut cluster = deployed("", COMPOSE);
+    let first = marks(&cluster);
+    update(&mut cluster, "", COMPOSE, 2);
+    end_hook(&mut cluster, Completed);
+    let second = marks(&cluster);
+
+    for (revision, marks, image) in [(1, &first, "app:1"), (2, &second, "app:2")] {
+        restore_release(&mut cluster, revision, marks.clone());
+        assert!(hooks(&cluster).is_empty());
+        assert_eq!(serving(&cluster, "web"), [image]);
+    }
+
+    restore_release(&mut cluster, 1, first.clone());
+    restore_release(&mut cluster, 2, first);
+    assert!(
+        !serving(&cluster, "web")
+            .iter()
+            .any(|image| image == "app:2")
+    );
     end_hook(&mut cluster, Completed);
     assert_eq!(serving(&cluster, "web"), ["app:2"]);
 }

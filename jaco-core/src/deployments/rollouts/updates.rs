@@ -42,8 +42,13 @@ pub(crate) fn begin(
         earlier.retain(|run| run.kind != HookKind::Verify);
     }
 
+    let hooks = if previous.is_some() && awaits_restore(state, deployment) {
+        hooks::begin_restored(deployment, &earlier)
+    } else {
+        hooks::begin(deployment, &earlier)
+    };
     let mut record = UpdateRecord {
-        hooks: hooks::begin(deployment, &earlier),
+        hooks,
         snapshot_ids: before.snapshot_ids.clone(),
         ..UpdateRecord::default()
     };
@@ -293,4 +298,10 @@ pub(super) fn require_no_stage(deployment: &Deployment, name: &ServiceName) -> R
     Err(Error::new(ErrorCode::ValidationFailed, message)
         .of_kind(ErrorKind::UpdateUndecided)
         .with("field", "service"))
+}
+
+/// Returns true if the new revision is from a backup, whose data is yet to replace the current.
+pub(crate) fn awaits_restore(state: &ClusterState, deployment: &Deployment) -> bool {
+    deployment.revision().cause == RevisionCause::Restore
+        && state.volume_copies.has_transfer(&deployment.name)
 }

@@ -19,6 +19,26 @@ const PULL_LIMIT: Duration = Duration::from_secs(60);
 ///
 /// `earlier` are the hooks of the previous revision or, in a rollback, of the restored one.
 pub(crate) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<HookRun> {
+    begin_with(deployment, earlier, known_run)
+}
+
+/// Does the same for a release from a backup. Its steps count as passed until its data has arrived,
+/// when `migrations::catch_up` runs those that this data lacks.
+pub(crate) fn begin_restored(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<HookRun> {
+    begin_with(deployment, earlier, |deployment, earlier, new| {
+        if new.kind == HookKind::PreStart {
+            Some(passed(new))
+        } else {
+            known_run(deployment, earlier, new)
+        }
+    })
+}
+
+fn begin_with(
+    deployment: &mut Deployment,
+    earlier: &[HookRun],
+    known_run: impl Fn(&Deployment, &[HookRun], &HookRun) -> Option<HookRun>,
+) -> Vec<HookRun> {
     let spec = Arc::clone(deployment.spec());
     let mut runs = Vec::new();
 
@@ -69,16 +89,19 @@ pub(crate) fn begin(deployment: &mut Deployment, earlier: &[HookRun]) -> Vec<Hoo
     runs
 }
 
+fn passed(run: &HookRun) -> HookRun {
+    HookRun {
+        number: 0,
+        outcome: Some(Ok(())),
+        is_outstanding: false,
+        ..run.clone()
+    }
+}
+
 /// Returns the record that makes `new` unnecessary: the hook has passed, is running, or has failed
 /// and no operator has asked for a retry.
 fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Option<HookRun> {
     let is_rollback = deployment.is_rolled_back();
-    let passed = HookRun {
-        number: 0,
-        outcome: Some(Ok(())),
-        is_outstanding: false,
-        ..new.clone()
-    };
 
     // A rollback binds the newest secrets, which changes the hash but not the version.
     let same = earlier.iter().find(|run| {
@@ -101,7 +124,7 @@ fn known_run(deployment: &Deployment, earlier: &[HookRun], new: &HookRun) -> Opt
         HookKind::Verify => has_passed || is_rollback && !new.is_outstanding,
     };
     if is_unnecessary {
-        return Some(passed);
+        return Some(passed(new));
     }
 
     let same = same?;

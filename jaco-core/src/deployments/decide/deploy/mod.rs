@@ -425,7 +425,9 @@ pub(crate) fn create_revision(
     if let Some(previous) = &previous {
         migrations::retire_misplaced_jobs(state, previous);
     }
-    migrations::catch_up(state, name);
+    if !updates::awaits_restore(state, state.deployment(name)?) {
+        migrations::catch_up(state, name);
+    }
     kept_containers::update(state, name);
 
     for network in spec.networks.keys() {
