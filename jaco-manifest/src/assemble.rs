@@ -463,6 +463,7 @@ fn service(
     }
     ports.sort();
     let has_clients = role.is_routed || !ports.is_empty();
+    let is_server = has_clients || role.is_awaited_server || composed.container.runs_postgres();
     let mut service = ServiceSpec {
         kind: if is_job {
             ServiceKind::Job
@@ -507,7 +508,7 @@ fn service(
         rollback: deploy.rollback.unwrap_or_else(default_rollback),
         restart: deploy
             .restart
-            .unwrap_or_else(|| default_restart(is_job, has_clients || role.is_awaited_server)),
+            .unwrap_or_else(|| default_restart(is_job, is_server)),
         pull_policy: composed.pull_policy,
         spec_hash: crate::values::id::SpecHash::new(""),
         manifest_hash: None,

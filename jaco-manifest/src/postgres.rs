@@ -68,6 +68,13 @@ impl ContainerSpec {
             })
     }
 
+    /// Returns true if it mounts the data of PostgreSQL, and has the command of the server.
+    pub(crate) fn runs_postgres(&self) -> bool {
+        self.postgres_mount().is_some()
+            && self.entrypoint.is_none()
+            && self.command.as_deref().is_none_or(is_postgres_command)
+    }
+
     /// Returns true if the container gets the variable from which the image takes its password.
     pub fn has_postgres_password(&self) -> bool {
         [PASSWORD, PASSWORD_FILE]
@@ -105,8 +112,6 @@ impl DeploymentSpec {
         let container = &service.container;
         let mount = container.postgres_mount()?;
 
-        let runs_server = container.entrypoint.is_none()
-            && container.command.as_deref().is_none_or(is_postgres_command);
         let users = self.services.values().filter(|other| {
             let mut mounts = other.container.mounts.iter();
             mounts.any(|other| other.source == mount.source && !other.read_only)
@@ -114,8 +119,19 @@ impl DeploymentSpec {
 
         (service.kind == ServiceKind::Service
             && !mount.read_only
-            && (runs_server || users.count() == 1))
+            && (container.runs_postgres() || users.count() == 1))
             .then_some(mount)
+    }
+
+    /// Returns the PostgreSQL server whose data is in a volume, if no other service writes to that.
+    pub fn postgres_on(&self, key: &str) -> Option<&ServiceSpec> {
+        let mut writers = self.services.values().filter(|service| {
+            let mut mounts = service.volume_mounts();
+            mounts.any(|mount| mount.key == key && !mount.read_only)
+        });
+        let only = writers.next().filter(|_| writers.next().is_none())?;
+
+        (only.volume_of(self.postgres_data(only)?) == Some(key)).then_some(only)
     }
 }
 

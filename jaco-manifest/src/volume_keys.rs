@@ -11,7 +11,8 @@ use super::read::{
 use super::schedule::{Concurrency, Schedule};
 use super::spec::DeploymentSpec;
 use super::volume_policy::{
-    BackupPolicy, DEFAULT_PAUSE, DEFAULT_STANDBY, MAX_COPIED_VOLUMES, VolumePolicy,
+    BackupPolicy, DEFAULT_PAUSE, DEFAULT_STANDBY, DEFAULT_WAL_WINDOW, MAX_COPIED_VOLUMES,
+    VolumePolicy,
 };
 use super::yaml::scalar::parse_bool;
 use crate::values::id::ServiceName;
@@ -25,6 +26,7 @@ const DEFAULT_TEST_EVERY: Duration = Duration::from_secs(86_400);
 const MIN_STANDBY: Duration = Duration::from_secs(5);
 /// Shorter times would stop a service during an ordinary election.
 const MIN_PROMOTE_AFTER: Duration = Duration::from_secs(15);
+const MIN_WAL_WINDOW: Duration = Duration::from_secs(3_600);
 const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 /// Minimum rate limit, in bytes per second.
 const MIN_RATE: u64 = 64 << 10;
@@ -122,6 +124,7 @@ fn daily() -> BackupPolicy {
         keep: DEFAULT_KEEP,
         test_every: DEFAULT_TEST_EVERY,
         rate_limit: None,
+        wal: Some(DEFAULT_WAL_WINDOW),
         service: None,
         before: Vec::new(),
         after: Vec::new(),
@@ -205,6 +208,7 @@ fn backup(
     let keep = fields.take("keep", integer(1, MAX_KEEP));
     let test_every = fields.take("test_every", at_least(Duration::from_secs(60)));
     let rate_limit = fields.take("rate_limit", rate);
+    let wal = fields.take("wal", or_off(at_least(MIN_WAL_WINDOW)));
     let on_update = fields.take("on_update", |view| {
         if allows_commands {
             return view.invalid("on_update covers all volumes: move it to the top-level backup");
@@ -248,6 +252,7 @@ fn backup(
         keep: keep.unwrap_or(defaults.keep),
         test_every: test_every.unwrap_or(defaults.test_every),
         rate_limit: rate_limit.or(defaults.rate_limit),
+        wal: wal.unwrap_or(defaults.wal),
         service: service.map(ServiceName::new),
         before,
         after,

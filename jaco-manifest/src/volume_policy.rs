@@ -14,6 +14,8 @@ pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
 pub const DEFAULT_PAUSE: Duration = Duration::from_secs(60);
 /// The interval of a standby copy that `jaco.yaml` does not set.
 pub const DEFAULT_STANDBY: Duration = Duration::from_secs(300);
+/// The default for the time that can be recovered from a write-ahead log.
+pub const DEFAULT_WAL_WINDOW: Duration = Duration::from_secs(7 * 86_400);
 /// Maximum number of volumes in a deployment whose volumes are copied.
 pub const MAX_COPIED_VOLUMES: usize = 256;
 
@@ -49,6 +51,9 @@ pub struct BackupPolicy {
     pub test_every: Duration,
     /// Maximum upload rate in bytes per second.
     pub rate_limit: Option<u64>,
+    /// The time for which the write-ahead log of a PostgreSQL is kept, or `None` to archive none.
+    #[serde(default = "default_wal", skip_serializing_if = "is_default_wal")]
+    pub wal: Option<Duration>,
     /// The service in which the commands run, or `None` for the one that mounts the volume.
     pub service: Option<ServiceName>,
     /// A command to run before the copy, or empty for none.
@@ -63,4 +68,12 @@ impl BackupPolicy {
     pub(super) fn has_commands(&self) -> bool {
         !(self.before.is_empty() && self.after.is_empty() && self.check.is_empty())
     }
+}
+
+fn default_wal() -> Option<Duration> {
+    Some(DEFAULT_WAL_WINDOW)
+}
+
+fn is_default_wal(window: &Option<Duration>) -> bool {
+    *window == default_wal()
 }

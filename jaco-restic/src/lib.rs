@@ -11,8 +11,10 @@
 //! | `capture` | turns a volume into a snapshot |
 //! | `restore` | turns a snapshot into a volume |
 //! | `import` | copies a folder of the client into a volume |
+//! | `wal_feed` | passes a write-ahead log to the server that replays it |
 
 mod capture;
+mod daemon_input;
 mod disk;
 mod edits;
 mod failure;
@@ -24,6 +26,7 @@ mod parallel;
 mod repository;
 mod restore;
 mod tree;
+mod wal_feed;
 mod worker;
 
 use std::io;

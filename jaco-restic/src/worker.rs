@@ -1,6 +1,7 @@
 //! Runs jobs, and keeps the snapshots that are being taken between them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -9,12 +10,13 @@ use jaco_core::ports::volume_worker::{
 };
 
 use crate::capture::Capture;
+use crate::daemon_input::DaemonInput;
 use crate::failure::{IoContext, JobResult, Warnings};
 use crate::marks::MarkFolder;
 use crate::repository::{FileCalls, Repository, RepositoryFolder, prune, repair};
 use crate::restore::{Restore, VolumePlace};
 use crate::tree::RootIds;
-use crate::{disk, edits, import};
+use crate::{disk, edits, import, wal_feed};
 
 /// The surroundings of a worker.
 pub struct WorkerHost {
@@ -118,6 +120,15 @@ impl Worker {
             WorkerJob::Switch(id) => {
                 self.place(request).switch(id, &self.warnings)?;
                 self.marks(request).clear()?;
+            }
+            WorkerJob::Relabel { from, to } => self.place(request).relabel(from, to)?,
+            WorkerJob::FeedWal {
+                stream,
+                start,
+                bytes,
+            } => {
+                let input = DaemonInput::new(&*self.calls, request).take(*bytes);
+                wal_feed::feed(&self.place(request).data, input, stream, *start)?;
             }
             WorkerJob::Overwrite(id) => {
                 self.restore(request, id)?.overwrite(&self.place(request))?;

@@ -11,12 +11,14 @@ use jaco_core::node::containers::labels::{
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::volume_copies::{VolumeCheck, VolumeHelpers, VolumeWorker, WorkerMounts};
 use jaco_core::ports::volume_store::VolumeStore;
+use jaco_core::ports::volume_worker::wire::PREPARED_TREE;
 
 use super::error::detect_full_disk;
 use super::helper_set::DockerHelpers;
 use super::idle_helper::{mount, remove};
 use super::launch::{confined, local_error, unique_name};
 use super::worker::ContainerWorker;
+use super::worker_container::home_of;
 use super::{guard_folder, roles};
 
 /// The memory limit of a check, in bytes.
@@ -53,7 +55,7 @@ impl VolumeHelpers for DockerHelpers {
             (mount.volume_options.get_or_insert_default().subpath).clone_from(subpath);
             mount
         });
-        self.run_confined(check, mounts.collect()).await
+        self.run_confined(check, mounts.collect(), Vec::new()).await
     }
 
     async fn derive_volume(
@@ -64,7 +66,15 @@ impl VolumeHelpers for DockerHelpers {
         source_path: &str,
     ) -> Result<(i64, String), RuntimeError> {
         let mut mounts = vec![mount(source, source_path)];
+        let mut binds = Vec::new();
         for (target, subpath) in &command.mounts {
+            if command.uses_prepared_tree {
+                // Only the short form sets the label that SELinux requires.
+                let tree = home_of(self.engine(), volume).await?.join(PREPARED_TREE);
+                binds.push(format!("{}:{target}:z", tree.display()));
+                continue;
+            }
+
             let mut output = mount(volume, target);
             let options = output.volume_options.get_or_insert_default();
             options.subpath.clone_from(subpath);
@@ -73,7 +83,7 @@ impl VolumeHelpers for DockerHelpers {
             mounts.push(output);
         }
 
-        self.run_confined(command, mounts).await
+        self.run_confined(command, mounts, binds).await
     }
 
     async fn is_in_use(&self, volume: &str) -> Result<bool, RuntimeError> {
@@ -106,6 +116,7 @@ impl DockerHelpers {
         &self,
         check: &VolumeCheck,
         mounts: Vec<Mount>,
+        binds: Vec<String>,
     ) -> Result<(i64, String), RuntimeError> {
         let environment = check.environment.iter();
         let body = ContainerCreateBody {
@@ -121,6 +132,7 @@ impl DockerHelpers {
             ..Default::default()
         };
         let mut host = confined(mounts);
+        host.binds = Some(binds);
         host.memory = Some(CHECK_MEMORY);
         host.cpu_shares = Some(CHECK_CPU_SHARES);
         host.cap_drop = Some(vec!["NET_RAW".to_owned(), "MKNOD".to_owned()]);

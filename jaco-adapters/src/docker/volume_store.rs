@@ -21,6 +21,7 @@ use jaco_core::node::containers::labels::{
     CLUSTER_LABEL, ContainerRole, DEPLOYMENT_LABEL, HELPER_LABEL, SCRATCH_LABEL, VOLUME_LABEL,
 };
 use jaco_core::ports::RuntimeError;
+use jaco_core::ports::container_exec::RESIDENT_COMMAND;
 use jaco_core::ports::container_runtime::Archive;
 use jaco_core::ports::volume_store::{LocalVolume, VolumeEntries, VolumeStore};
 use jaco_core::time::Timestamp;
@@ -342,11 +343,29 @@ impl DockerRuntime {
     /// has been seen to hang when pausing a container that is checked every second.
     async fn wait_for_execs(&self, container: &str) -> Result<(), DockerFailure> {
         while let Some(commands) = self.inspected(container).await?.exec_ids
-            && !commands.is_empty()
+            && !self.are_resident(&commands).await?
         {
             tokio::time::sleep(QUIET_INTERVAL).await;
         }
         Ok(())
+    }
+
+    async fn are_resident(&self, commands: &[String]) -> Result<bool, DockerFailure> {
+        let docker = self.engine().client().await?.docker;
+
+        for id in commands {
+            let inspection = self.engine().within(SHORT_TIMEOUT, docker.inspect_exec(id));
+            let process = inspection.await.ok().and_then(|exec| exec.process_config);
+            let arguments = process.and_then(|process| process.arguments);
+            if !arguments
+                .iter()
+                .flatten()
+                .any(|word| word == RESIDENT_COMMAND)
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     async fn inspected(&self, container: &str) -> Result<ContainerInspectResponse, DockerFailure> {

@@ -187,7 +187,7 @@ impl WorkerContainer {
 }
 
 /// Returns the host's directory in which the engine keeps a volume and nothing else.
-async fn home_of(engine: &DockerEngine, volume: &str) -> Result<PathBuf, RuntimeError> {
+pub(super) async fn home_of(engine: &DockerEngine, volume: &str) -> Result<PathBuf, RuntimeError> {
     let docker = engine.client().await?.docker;
     let inspection = docker.inspect_volume(volume);
     let mut path = PathBuf::from(engine.within(SHORT_TIMEOUT, inspection).await?.mountpoint);

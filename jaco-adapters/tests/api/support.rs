@@ -42,6 +42,7 @@ use jaco_core::use_cases::receipt::CertificateImported;
 use jaco_core::volumes::Wanted;
 use jaco_core::volumes::cluster_restore::RestoreOrder;
 use jaco_core::volumes::restores::RestoreRequest;
+use jaco_core::volumes::snapshots::SnapshotChoice;
 use jaco_core::volumes::store::{SnapshotHistory, StoreRequest};
 use jaco_core::volumes::view::recovery::{ClusterRestore, StoreListing};
 use jaco_core::volumes::view::volume::{VolumeList, VolumeRow};
@@ -389,6 +390,14 @@ impl VolumeCalls for Daemon {
 
     async fn snapshot_history(&self, _name: &DeploymentName) -> Result<SnapshotHistory, Error> {
         Err(Error::internal("this daemon keeps no snapshots of volumes"))
+    }
+
+    async fn restorable_history(
+        &self,
+        name: &DeploymentName,
+        _choice: &SnapshotChoice,
+    ) -> Result<SnapshotHistory, Error> {
+        self.snapshot_history(name).await
     }
 
     async fn restore_from_store(

@@ -155,7 +155,7 @@ pub(crate) struct BackupChoice {
     #[arg(long, value_name = "ID", conflicts_with = "at")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) snapshot: Option<String>,
-    /// Use the newest backup from this time or earlier, such as 1h or "yesterday 14:30"
+    /// Use the data of this time or the last backup before, such as 1h or "yesterday 14:30"
     #[arg(long, value_name = "TIME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) at: Option<String>,
 }

@@ -11,6 +11,7 @@ use jaco_core::notice::Notice;
 use jaco_core::status::verdict::ConditionKind;
 use jaco_core::time::{Timestamp, format_duration};
 use jaco_core::volumes::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
+use jaco_core::volumes::view::wal_archive::WalRow;
 use tokio::time::Instant;
 
 use super::confirm::{confirm, require_consent};
@@ -137,7 +138,27 @@ fn notes(row: &CopyRow) -> Vec<String> {
         .set_aside_on
         .iter()
         .map(|node| format!("{node} keeps other data aside"));
-    transfer.chain(errors).chain(aside).collect()
+    let wal = row.wal.iter().flat_map(wal_notes);
+    transfer.chain(wal).chain(errors).chain(aside).collect()
+}
+
+fn wal_notes(wal: &WalRow) -> Vec<String> {
+    let until = wal.until.map_or("now".to_owned(), |at| at.to_string());
+    let window = match (wal.since, wal.gap_since) {
+        (Some(since), _) => format!("restores any time from {since} to {until}"),
+        (None, Some(gap)) => format!("the log has a gap from {gap} to the next backup"),
+        (None, None) => "the log needs the next backup".to_owned(),
+    };
+
+    let error = wal.error.iter();
+    let error = error.map(|error| format!("archiving failed: {error}"));
+    let test_error = wal.test_error.iter();
+    let test_error = test_error.map(|error| format!("test of the log failed: {error}"));
+    [window]
+        .into_iter()
+        .chain(error)
+        .chain(test_error)
+        .collect()
 }
 
 fn progress(transfer: &TransferRow) -> String {
@@ -227,7 +248,11 @@ pub(super) async fn snapshot(context: &Context, args: CreateBackupArgs) -> Resul
             .errors
             .iter()
             .find(|(kind, _)| **kind != CopyKind::Standby);
+        let replay_error = row.wal.as_ref().and_then(|wal| wal.test_error.as_ref());
         match failure {
+            None if let Some(error) = replay_error.filter(|_| !row.is_requested) => {
+                Err(failed(row, &format!("test of the log failed: {error}")))
+            }
             Some((kind, reason)) => {
                 Err(failed(row, &format!("{} failed: {reason}", kind.as_str())))
             }
@@ -406,7 +431,10 @@ pub(super) async fn promote(
         );
 
         let backup = row.and_then(|row| row.backup.as_ref());
-        if let Some(newer) = backup.filter(|backup| backup.at > at) {
+        if row.is_some_and(|row| row.wal.as_ref().is_some_and(WalRow::is_current)) {
+            consequence += " `jaco backup restore` also brings back the commits since then.";
+            require_consent(context, &consequence, yes)?;
+        } else if let Some(newer) = backup.filter(|backup| backup.at > at) {
             consequence += &format!(
                 " A newer backup is {} old; see `jaco backup restore`.",
                 age(newer.at)

@@ -239,6 +239,8 @@ pub struct VolumeCheck {
     pub environment: BTreeMap<String, String>,
     /// The paths at which the volume is mounted, each with the subpath that is mounted there.
     pub mounts: Vec<(String, Option<String>)>,
+    /// If true, the tree that is prepared for the volume is mounted in place of its data.
+    pub uses_prepared_tree: bool,
 }
 
 /// A writable mount of a running container that JACO has not created.

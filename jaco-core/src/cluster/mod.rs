@@ -81,6 +81,7 @@ pub mod usage;
 pub mod variables;
 pub mod volume_copies;
 pub mod volumes;
+pub mod wal_archive;
 pub mod way_back;
 
 pub use command::{Applied, Command, Outcome, Proposal};

@@ -15,6 +15,7 @@ use super::copy_delays::{CopyDelay, CopyPurpose};
 use super::migrations::MigrationMarks;
 use super::restore_options::RestoreOptions;
 use super::rows::rows;
+use super::wal_archive::{WalArchive, WalBase, WalEvent, WalReplay};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName};
 use crate::manifest::spec::VolumeSpec;
@@ -62,6 +63,8 @@ pub struct CopyRecord {
     /// The request that `backup` answers.
     pub answered: Option<u64>,
     pub standby: Option<StandbyCopy>,
+    #[serde(skip_serializing_if = "WalArchive::is_empty")]
+    pub wal: WalArchive,
     /// The latest failure of each kind of copy, until it succeeds.
     pub failures: BTreeMap<CopyKind, BackupFailure>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -101,6 +104,12 @@ pub struct VolumeSnapshot {
     /// The migrations that its data has had.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub migrations: MigrationMarks,
+    /// Its place in the archived log of a PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wal: Option<Box<WalBase>>,
+    /// In the plan of a restore, the log that brings its data forward to `at`.
+    #[serde(skip)]
+    pub replay: Option<Box<WalReplay>>,
 }
 
 /// The copy of a volume on a second node.
@@ -150,6 +159,9 @@ pub struct Transfer {
     pub stage: TransferStage,
     /// The snapshots that `to` loads.
     pub snapshots: SnapshotIds,
+    /// The logs that are replayed on them, by volume.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub replays: BTreeMap<String, WalReplay>,
     /// For each volume whose snapshot is from another one, the Docker name of that.
     #[serde(default)]
     pub sources: BTreeMap<String, String>,
@@ -274,6 +286,8 @@ pub enum CopyEvent {
     MovedRemoved { volume: String },
     /// A standby copy is no longer configured, and its node may delete it.
     StandbyEnded { volume: String },
+    /// The archive of a volume's write-ahead log has changed.
+    Wal { volume: String, event: WalEvent },
 }
 
 impl VolumeCopies {
@@ -359,6 +373,13 @@ impl CopyRecord {
     }
 }
 
+impl VolumeSnapshot {
+    /// Returns true if it takes one of the places that `backup.keep` sets.
+    pub(crate) fn counts_as_backup(&self) -> bool {
+        !self.is_replaced && !self.wal.as_ref().is_some_and(|base| base.is_extra)
+    }
+}
+
 impl SnapshotStore {
     /// Returns the store that a limited token sees, which shows only that the cluster has one.
     pub(super) fn concealed() -> Self {
@@ -417,6 +438,10 @@ impl Transfer {
                 .insert(volume.to_owned(), snapshot.id.clone());
             self.migrations
                 .insert(volume.to_owned(), snapshot.migrations.clone());
+            if let Some(replay) = &snapshot.replay {
+                self.replays
+                    .insert(volume.to_owned(), WalReplay::clone(replay));
+            }
             self.data_at = self.data_at.into_iter().chain([snapshot.at]).min();
         }
         self

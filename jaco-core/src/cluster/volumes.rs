@@ -107,6 +107,9 @@ pub struct VolumeHistory {
     pub marked_by: Option<NodeName>,
     /// The snapshot that it was last restored from, and the time of that restore.
     pub restored: Option<(String, Timestamp)>,
+    /// The time up to which that restore has replayed a write-ahead log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replayed_to: Option<Timestamp>,
     /// For a bind, the revision whose files it has.
     pub files_of: Option<u64>,
 }

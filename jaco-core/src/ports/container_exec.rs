@@ -6,6 +6,9 @@ use super::RuntimeError;
 pub use crate::cluster::one_off::TerminalSize;
 use crate::id::ReplicaId;
 
+/// An argument of the commands that run as long as their container. A pause does not wait for them.
+pub const RESIDENT_COMMAND: &str = "jaco-resident";
+
 /// Runs commands in containers.
 #[async_trait]
 pub trait ContainerExec: Send + Sync + 'static {

@@ -327,6 +327,13 @@ pub trait VolumeCalls: Send + Sync + 'static {
     /// Lists the snapshots of a deployment in the store, with the verdicts of their tests.
     async fn snapshot_history(&self, name: &DeploymentName) -> Result<SnapshotHistory, Error>;
 
+    /// Lists the same, with the data that archived write-ahead logs recover for a choice.
+    async fn restorable_history(
+        &self,
+        name: &DeploymentName,
+        choice: &SnapshotChoice,
+    ) -> Result<SnapshotHistory, Error>;
+
     /// Begins to restore a volume or a deployment from the store, and returns its plan.
     async fn restore_from_store(
         &self,

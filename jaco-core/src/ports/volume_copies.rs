@@ -86,7 +86,7 @@ pub trait VolumeHelpers: Send + Sync + 'static {
     async fn check(&self, volume: &str, check: &VolumeCheck)
     -> Result<(i64, String), RuntimeError>;
 
-    /// Runs a command that fills the empty `volume` from the volume `source`, which it finds at
+    /// Runs a command that fills or changes `volume` from the volume `source`, which it finds at
     /// `source_path`. Returns its exit code and the end of its output.
     async fn derive_volume(
         &self,

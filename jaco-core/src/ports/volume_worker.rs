@@ -6,6 +6,7 @@ use super::file_calls::FileCall;
 use crate::cluster::engine::Disk;
 use crate::cluster::migrations::MigrationMarks;
 use crate::cluster::volume_copies::VolumeSnapshot;
+use crate::cluster::wal_archive::{WalBase, WalStream};
 use crate::manifest::bind_facts::FileOwners;
 use crate::time::Timestamp;
 
@@ -59,6 +60,16 @@ pub enum WorkerJob {
     /// Replaces the volume's data with the prepared tree. Can be repeated after a crash, and
     /// does not read the repository. No other container may be running on the volume.
     Switch(String),
+    /// Changes the ID under which a tree is prepared, so that a command can edit it at
+    /// [`wire::PREPARED_TREE`] without its passing for the snapshot.
+    Relabel { from: String, to: String },
+    /// Writes a write-ahead log into an empty volume as segments, and then [`wire::WAL_END`]. Each
+    /// file call returns the next bytes. Waits while a few segments have not been removed.
+    FeedWal {
+        stream: WalStream,
+        start: u64,
+        bytes: u64,
+    },
     /// Verifies a snapshot, empties the volume, and then unpacks and verifies the files.
     Overwrite(String),
     /// Removes the prepared tree, and the record that lets `Switch` be repeated. Needs a writable
@@ -92,6 +103,7 @@ pub struct SnapshotLabel {
     /// True if a restore is about to replace the data.
     pub is_replaced: bool,
     pub migrations: MigrationMarks,
+    pub wal: Option<Box<WalBase>>,
     /// The contents of `deployment.json`.
     pub deployment: Option<String>,
 }
@@ -173,7 +185,7 @@ pub enum JobFailureKind {
     WrongPassword,
     /// The repository does not exist.
     NoRepository,
-    /// `Switch` names a snapshot that is not prepared.
+    /// `Switch` or `Relabel` names a snapshot that is not prepared.
     NotPrepared,
     Other,
 }
@@ -217,6 +229,10 @@ pub mod wire {
     /// it is mounted by itself, next to where [`HOME`] would be. It also holds the worker's
     /// temporary files, which have no names.
     pub const MARKS: &str = "jaco-generation";
+    /// The path in [`HOME`] of a tree that is prepared next to the data.
+    pub const PREPARED_TREE: &str = "jaco-prepared/tree";
+    /// The empty file that follows the last segment of a write-ahead log.
+    pub const WAL_END: &str = "end";
     /// The environment variable with the host's IDs of the containers' root, as `<uid>.<gid>`.
     pub const ROOT_IDS_VARIABLE: &str = "JACO_ROOT_IDS";
 

@@ -163,7 +163,7 @@ async fn restore_volumes(
     name: &DeploymentName,
     order: &RestoreOrder,
 ) -> Result<Vec<Notice>, Error> {
-    let history = plane.snapshot_history(name).await?;
+    let history = plane.restorable_history(name, &order.choice()).await?;
     let existing = plane.volumes().await?;
     let state = plane.state(true).await?;
     cluster_restore::require_no_survivor(&state, state.deployment(name)?, &existing.volumes)?;

@@ -77,7 +77,7 @@ pub async fn open_backup(
     let parent = copy.parent().unwrap_or_else(|| copy.clone());
     caller.require(&*plane.state(false).await?, Role::Deploy, Some(&parent))?;
 
-    let history = plane.snapshot_history(&parent).await?;
+    let history = plane.restorable_history(&parent, choice).await?;
     let state = plane.state(true).await?;
     let backup = previews::OpenedBackup {
         parent: state.deployment(&parent)?,

@@ -48,6 +48,10 @@ impl RestoreOrder {
             keeps_tokens: false,
         }
     }
+
+    pub(crate) fn choice(&self) -> SnapshotChoice {
+        self.at.map_or(SnapshotChoice::Latest, SnapshotChoice::At)
+    }
 }
 
 /// Returns the commands that end the losses of a deployment, and their notices. `member` is any.
@@ -65,16 +69,14 @@ pub(crate) fn plan(
         key: String::new(),
         node: None,
     };
-    let request = RestoreRequest::new(
-        wanted,
-        order.at.map_or(SnapshotChoice::Latest, SnapshotChoice::At),
-    );
+    let request = RestoreRequest::new(wanted, order.choice());
 
     let mut lost = lost_in_use(state, deployment);
     let mut chosen = restores::choose(state, history, &request).unwrap_or_default();
     let is_own = state.own_history();
     chosen.snapshots.retain(|_, snapshot| is_own(snapshot));
     chosen.repeat_restores(state, name, history, |volume, _| lost.contains(volume));
+    chosen.replay_wal(history, &request.choice, |volume| lost.contains(volume));
     chosen
         .snapshots
         .retain(|volume, _| lost.remove(volume.as_str()));

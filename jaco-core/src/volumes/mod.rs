@@ -12,6 +12,7 @@
 //! | `cluster_restore` | the data that each deployment gets after the loss of all nodes |
 //! | `standby`, `failover` | where a standby copy is kept, and when it takes over |
 //! | `backups`, `snapshots`, `store` | the snapshots to keep and to restore, and their store |
+//! | `wal_archive` | the write-ahead log of PostgreSQL, and recovery to any time |
 //! | `decide/instances` | every change of an instance; `cluster::volumes` has the model |
 //! | `ownership`, `presence`, `places` | the owner of a Docker volume, and its loss or return |
 //! | `bind_layout` | relative binds that are nested, and the existing volumes of new files |
@@ -64,6 +65,7 @@ pub mod tasks;
 pub mod transfers;
 pub mod undo;
 pub mod view;
+pub mod wal_archive;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

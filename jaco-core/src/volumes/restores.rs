@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::snapshots::SnapshotChoice;
 use super::store::SnapshotHistory;
 use super::transfers::{is_down, plan_restore, promotion, refused, restored_with};
+use super::wal_archive::shortfall;
 use super::{OwnedVolume, Wanted};
 use crate::cluster::ClusterState;
 use crate::cluster::queries::lost_volumes::{self, display_key, is_missing};
@@ -92,6 +93,24 @@ impl ChosenSnapshots {
             }
         }
     }
+
+    /// Brings the snapshots forward with their write-ahead logs. Without a time, only a lost volume
+    /// gets its log: the operator of another wants to undo the latest writes.
+    pub(super) fn replay_wal(
+        &mut self,
+        history: &SnapshotHistory,
+        choice: &SnapshotChoice,
+        is_lost: impl Fn(&str) -> bool,
+    ) {
+        for (volume, snapshot) in &mut self.snapshots {
+            if let Some(recovered) = history.recovered.get(volume)
+                && (*choice != SnapshotChoice::Latest
+                    || is_lost(volume) && recovered.id == snapshot.id)
+            {
+                snapshot.clone_from(recovered);
+            }
+        }
+    }
 }
 
 /// The transfers of a restore, and what the operator should know about it.
@@ -141,22 +160,26 @@ pub fn choose(
         volumes
     };
 
+    let name = &wanted.deployment;
+    let is_lost = |volume: &str| {
+        request.has_vanished
+            || is_missing(state, name, volume)
+            || state.holders(name, volume).all(|node| is_down(state, node))
+    };
+
     // With its data at hand, an operator may be going back and forth between backups.
     if *choice == SnapshotChoice::Latest {
-        let name = &wanted.deployment;
         chosen.repeat_restores(state, name, history, |volume, snapshot| {
-            let is_lost = request.has_vanished
-                || is_missing(state, name, volume)
-                || state.holders(name, volume).all(|node| is_down(state, node));
             // Only a backup includes the files of its deployment.
             let lacks_files = snapshot.is_replaced && wanted.key.is_empty();
 
-            is_lost
+            is_lost(volume)
                 && !lacks_files
                 && !history.has_failed(snapshot)
                 && volumes.iter().any(|other| other == volume)
         });
     }
+    chosen.replay_wal(history, choice, is_lost);
 
     for volume in &volumes {
         let newest = history
@@ -185,6 +208,9 @@ pub fn choose(
                 .iter()
                 .filter_map(|volume| foreign_notices.get(volume));
             chosen.notices.extend(relevant.cloned());
+            chosen
+                .notices
+                .extend(shortfall::notices(state, name, &chosen.snapshots, choice));
             if *choice == SnapshotChoice::Latest {
                 chosen.notices.extend(volumes.iter().filter_map(|volume| {
                     let record = state.volume_copies.record(&wanted.deployment, volume)?;
@@ -205,6 +231,7 @@ pub(crate) fn of_one_time(
     history: &SnapshotHistory,
     choice: &SnapshotChoice,
 ) -> BTreeMap<String, VolumeSnapshot> {
+    let has_time = matches!(choice, SnapshotChoice::At(_));
     let named = named_snapshot(history, choice);
     let choice = named.map_or(choice.clone(), |(_, snapshot)| {
         SnapshotChoice::At(snapshot.at)
@@ -215,7 +242,10 @@ pub(crate) fn of_one_time(
 
     let volumes = usable.volumes.iter();
     volumes
-        .filter_map(|(volume, all)| Some((volume, choice.select(all)?)))
+        .filter_map(|(volume, all)| {
+            let recovered = history.recovered.get(volume).filter(|_| has_time);
+            Some((volume, recovered.or_else(|| choice.select(all))?))
+        })
         .chain(named)
         .map(|(volume, snapshot)| (volume.clone(), snapshot.clone()))
         .collect()
@@ -256,7 +286,7 @@ fn unlisted_notice(last: &VolumeSnapshot, listed: &[VolumeSnapshot]) -> Option<N
 
 /// Drops the snapshots of other clusters where one of its own fits, and always those of restored
 /// copies of this cluster. Returns a notice for each volume for which that changes the choice.
-fn prefer_own(
+pub(super) fn prefer_own(
     state: &ClusterState,
     list: &mut SnapshotHistory,
     choice: &SnapshotChoice,
@@ -317,6 +347,10 @@ pub fn plan(
     chosen: ChosenSnapshots,
     request: &RestoreRequest,
 ) -> Result<RestorePlan, Error> {
+    for data in &chosen.snapshots {
+        shortfall::check(state, &spec.name, data, &request.choice)?;
+    }
+
     let mut transfers = plan_restore(state, spec, &chosen.snapshots, request.wanted.node.as_ref())?;
     let mut notices = chosen.notices;
 

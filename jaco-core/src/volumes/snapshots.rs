@@ -105,11 +105,11 @@ impl Retention {
             .collect();
         own.sort_by_key(|snapshot| std::cmp::Reverse(snapshot.at));
 
-        // The new snapshot is the first to keep. Data that a restore replaced does not count.
-        let mut kept = 1;
+        // The new snapshot is the first to keep.
+        let mut kept = u32::from(new.counts_as_backup());
         own.retain(|snapshot| {
             let is_expired = kept >= *keep && tested.as_ref() != Some(&snapshot.id);
-            kept += u32::from(!snapshot.is_replaced);
+            kept += u32::from(snapshot.counts_as_backup());
             is_expired
         });
         own.into_iter()

@@ -156,6 +156,9 @@ pub struct SnapshotHistory {
     /// The IDs of the snapshots that another cluster has taken, such as a restored one.
     #[serde(default)]
     pub foreign: BTreeSet<String>,
+    /// For one request, the data that a backup and its write-ahead log give, by volume.
+    #[serde(skip)]
+    pub recovered: BTreeMap<String, VolumeSnapshot>,
 }
 
 impl SnapshotHistory {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::snapshots::Retention;
 use super::standby::{accepts_writes, is_repairable};
+use super::wal_archive;
 use crate::access::host_rights::check_shared_network;
 use crate::cluster::ClusterState;
 use crate::cluster::copy_delays::CopyPurpose;
@@ -16,6 +17,7 @@ use crate::cluster::volume_copies::{
     BackupFailure, CopyEvent, CopyKind, CopyRecord, Transfer, TransferStage, VolumeSnapshot,
 };
 use crate::cluster::volumes::{InstanceState, VolumeId};
+use crate::cluster::wal_archive::WalBase;
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::data_volumes::SINGLE_FILE;
 use crate::manifest::spec::{DeploymentSpec, MountSource, ServiceSpec, VolumeSpec};
@@ -78,6 +80,8 @@ pub struct BackupRun {
     pub after: Vec<(ReplicaId, Vec<String>)>,
     /// The retention of each volume.
     pub retention: BTreeMap<String, Retention>,
+    /// The streams of the volumes whose write-ahead log is archived. The capture sets `sealed_at`.
+    pub bases: BTreeMap<String, WalBase>,
 }
 
 impl BackupRun {
@@ -125,7 +129,8 @@ impl CopyTask {
         let mut names = self.names();
         match &self.work {
             CopyWork::Stage { id, transfer } => copies.transfers.get(id).is_none_or(|now| {
-                now.stage != transfer.stage || now.snapshots != transfer.snapshots
+                (now.stage, &now.snapshots, &now.replays)
+                    != (transfer.stage, &transfer.snapshots, &transfer.replays)
             }),
             CopyWork::Backup(_) | CopyWork::Test { .. } if !self.has_backups(state) => true,
             CopyWork::Replicate { to, .. }
@@ -483,7 +488,7 @@ fn backed_up<'a>(
     })
 }
 
-/// Returns true if a backup is requested or scheduled, and no failure delays it.
+/// Returns true if a backup is requested or scheduled.
 fn is_backup_due(
     deployment: &Deployment,
     policy: &BackupPolicy,
@@ -492,9 +497,8 @@ fn is_backup_due(
 ) -> bool {
     let is_requested = record.is_some_and(|record| record.requested > record.answered);
     let is_scheduled = next_backup(deployment, policy, record, now).is_some_and(|at| at <= now);
-    let failure = record.and_then(|record| record.failures.get(&CopyKind::Backup));
 
-    may_retry(failure, now) && (is_requested || is_scheduled)
+    is_requested || is_scheduled
 }
 
 /// Returns one backup of all volumes of a group that are due, or a report of what prevents it.
@@ -506,7 +510,14 @@ fn backup(
     now: Timestamp,
 ) -> Option<CopyTask> {
     let due: Vec<_> = backed_up(state, group)
-        .filter(|(_, policy, record)| is_backup_due(deployment, policy, *record, now))
+        .filter(|(key, policy, record)| {
+            let failure = record.and_then(|record| record.failures.get(&CopyKind::Backup));
+            let lacks_base = record.is_some_and(|record| wal_archive::lacks_base(record, now))
+                && state.wal_window(group.spec, key).is_some();
+
+            may_retry(failure, now)
+                && (lacks_base || is_backup_due(deployment, policy, *record, now))
+        })
         .filter(|(key, _, record)| {
             // A request gets an answer even for a volume that turns out not to exist.
             let instance = state.instance(&deployment.name, &group.volumes[key].engine_name, node);
@@ -557,6 +568,16 @@ fn backup(
         let tested = record.and_then(|record| Some(record.tested.as_ref()?.id.clone()));
         let keep = policy.keep;
         let name = group.volumes[key].engine_name.clone();
+        if let Some(stream) = record.and_then(|record| record.wal.stream.clone())
+            && state.wal_window(group.spec, key).is_some()
+        {
+            let base = WalBase {
+                stream,
+                sealed_at: now,
+                is_extra: !is_backup_due(deployment, policy, record, now),
+            };
+            run.bases.insert(name.clone(), base);
+        }
         run.retention
             .insert(name, Retention::Backups { keep, tested });
     }
@@ -699,6 +720,7 @@ pub(crate) fn check_in(service: &ServiceSpec, key: &str, command: &[String]) -> 
         user: container.user.clone(),
         environment: container.environment.clone(),
         mounts: mounts.collect(),
+        uses_prepared_tree: false,
     }
 }
 

@@ -127,6 +127,7 @@ fn transfer(group: &VolumeGroup<'_>, kind: TransferKind, to: NodeName) -> Transf
         to,
         stage: TransferStage::Finishing,
         snapshots: BTreeMap::new(),
+        replays: BTreeMap::new(),
         data_at: None,
         migrations: BTreeMap::new(),
         failure: None,

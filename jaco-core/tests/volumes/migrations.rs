@@ -61,6 +61,7 @@ fn restore_of(cluster: &Cluster, marks: MigrationMarks) -> Transfer {
         failure: None,
         options: RestoreOptions::default(),
         sources: BTreeMap::new(),
+        replays: BTreeMap::new(),
         origin: None,
     }
 }

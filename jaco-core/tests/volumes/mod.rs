@@ -26,4 +26,7 @@ mod undo;
 mod unnamed;
 mod vanished_files;
 mod volumes_props;
+mod wal_archive;
+mod wal_commits;
+mod wal_pieces;
 mod way_back;

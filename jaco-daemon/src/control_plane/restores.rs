@@ -53,7 +53,7 @@ impl LocalControlPlane {
         request: &RestoreRequest,
     ) -> Result<(RollbackTarget, Vec<Notice>), Error> {
         let name = &request.wanted.deployment;
-        let history = self.snapshot_history(name).await?;
+        let history = self.restorable_history(name, &request.choice).await?;
         let is_whole = request.wanted.key.is_empty();
 
         if let Some(target) = &request.into {
@@ -127,10 +127,7 @@ impl LocalControlPlane {
         let (volume, newest) = newest.ok_or_else(|| request.choice.not_found(name))?;
 
         let membership = self.require_member()?;
-        let saved = membership
-            .store
-            .deployment(name, volume, &newest.id)
-            .await?;
+        let saved = membership.store.deployment(name, volume, newest).await?;
         let (mut bundle, mut spec) = self.parse(saved.bundle()).await?;
         if spec.name != *name {
             let message = format!("these backups belong to deployment \"{}\"", spec.name);

@@ -182,6 +182,18 @@ impl VolumeCalls for LocalControlPlane {
         Ok(self.require_member()?.store.snapshots(name).await?)
     }
 
+    async fn restorable_history(
+        &self,
+        name: &DeploymentName,
+        choice: &SnapshotChoice,
+    ) -> Result<SnapshotHistory, Error> {
+        Ok(self
+            .require_member()?
+            .store
+            .restorable(name, choice)
+            .await?)
+    }
+
     async fn restore_from_store(
         &self,
         caller: &Caller,

@@ -513,6 +513,7 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
         member: member.clone(),
         store: node.store(storage),
         images: Arc::clone(&node.images),
+        image_copies: node.image_copies(storage),
         helpers: Arc::clone(&node.ports.volumes.helpers),
         guard: Arc::clone(&node.ports.volumes.guard),
         volumes: Arc::clone(&node.volumes),

@@ -47,3 +47,4 @@ pub(crate) mod usage_files;
 pub(crate) mod volume_locks;
 pub(crate) mod volume_presence;
 pub(crate) mod volumes;
+pub(crate) mod wal_store;

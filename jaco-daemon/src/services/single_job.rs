@@ -27,15 +27,10 @@ pub(super) async fn run(
     };
 
     let mut worker = helpers.worker(&mounts).await?;
-    let request = JobRequest::new(NAME, NAME, "", job);
-    let outcome = worker
-        .perform(&request, &JobInput(input.map(Mutex::new)))
-        .await;
+    let outcome = with_input(&mut *worker, NAME, job, input).await;
     worker.close().await;
 
-    outcome
-        .map(drop)
-        .map_err(|failure| RuntimeError::Refused(failure.message))
+    outcome.map(drop)
 }
 
 /// Runs a job that needs no repository, on a volume that `worker` has mounted.
@@ -44,8 +39,20 @@ pub(crate) async fn on_mounted(
     volume: &str,
     job: WorkerJob,
 ) -> Result<JobOutcome, RuntimeError> {
+    with_input(worker, volume, job, None).await
+}
+
+/// Runs such a job, whose file calls return the chunks of `input`.
+pub(crate) async fn with_input(
+    worker: &mut dyn VolumeWorker,
+    volume: &str,
+    job: WorkerJob,
+    input: Option<Box<dyn Archive>>,
+) -> Result<JobOutcome, RuntimeError> {
+    let input = JobInput(input.map(Mutex::new));
+
     worker
-        .perform(&JobRequest::new(NAME, volume, "", job), &JobInput(None))
+        .perform(&JobRequest::new(NAME, volume, "", job), &input)
         .await
         .map_err(|failure| RuntimeError::Refused(failure.message))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::backoff::Backoff;
 use jaco_core::cluster::backup::destination::Destination;
-use jaco_core::cluster::volume_copies::STORE_PASSWORD;
+use jaco_core::cluster::volume_copies::{STORE_PASSWORD, VolumeSnapshot};
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::volume_copies::{
     FileCall, RepositoryFiles, VolumeHelpers, VolumeWorker, WorkerMounts,
@@ -16,8 +16,9 @@ use jaco_core::ports::volume_worker::{JobOutcome, JobRequest, WorkerJob};
 use jaco_core::ports::{BackupStoreError, Sealer};
 use jaco_core::secret::Secret;
 use jaco_core::volumes::OwnedVolume;
-use jaco_core::volumes::snapshots::SavedDeployment;
+use jaco_core::volumes::snapshots::{SavedDeployment, SnapshotChoice};
 use jaco_core::volumes::store::{SnapshotHistory, StoreContents};
+use jaco_core::volumes::wal_archive::{ARCHIVE_INTERVAL, recovery};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -26,6 +27,7 @@ use super::copy_error::CopyError;
 use super::copy_watch::CopyWait;
 use super::state_store::{STATES_FOLDER, StateStore};
 use super::store_files::StoreFiles;
+use super::wal_store::WalStore;
 use crate::member::LocalMember;
 use crate::ports::{BackupError, BackupMedia, Cryptography};
 
@@ -215,6 +217,11 @@ impl StoreService {
         self.states_at(&destination, &password)
     }
 
+    /// Opens the write-ahead log of a volume in the cluster's store.
+    pub(crate) fn wal(&self, volume: &OwnedVolume) -> Result<WalStore, CopyError> {
+        Ok(WalStore::new(self.states()?, volume))
+    }
+
     pub(crate) fn states_at(
         &self,
         destination: &Destination,
@@ -315,6 +322,31 @@ impl StoreService {
         Ok(history)
     }
 
+    /// Lists the same, with the data that write-ahead logs recover for a choice.
+    pub(crate) async fn restorable(
+        &self,
+        name: &DeploymentName,
+        choice: &SnapshotChoice,
+    ) -> Result<SnapshotHistory, CopyError> {
+        let mut history = self.snapshots(name).await?;
+        let goals = recovery::goals(&self.member.state(), name, &history, choice);
+
+        for (volume, goal) in goals {
+            // The commits of the last seconds are still on their way.
+            let now = self.member.clock.now();
+            if goal.until <= now + ARCHIVE_INTERVAL {
+                tokio::time::sleep((goal.until + 2 * ARCHIVE_INTERVAL).since(now)).await;
+            }
+
+            let wal = self.wal(&(name.clone(), volume.clone()))?;
+            let recovered = wal.recover(&goal).await?;
+            history
+                .recovered
+                .extend(recovered.map(|data| (volume, data)));
+        }
+        Ok(history)
+    }
+
     pub(crate) async fn snapshots_in(
         &self,
         store: &DeploymentRepositories,
@@ -344,10 +376,16 @@ impl StoreService {
         &self,
         name: &DeploymentName,
         volume: &str,
-        snapshot: &str,
+        snapshot: &VolumeSnapshot,
     ) -> Result<SavedDeployment, CopyError> {
+        if let Some(replay) = &snapshot.replay {
+            let wal = self.wal(&(name.clone(), volume.to_owned()))?;
+            let note = wal.note(replay).await?;
+            return Ok(jaco_upgrade::read_saved_deployment(&note.deployment)?);
+        }
+
         let store = self.open(name)?;
-        let step = WorkerJob::Deployment(snapshot.to_owned());
+        let step = WorkerJob::Deployment(snapshot.id.clone());
 
         let _permit = self.readers.acquire().await;
         let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;

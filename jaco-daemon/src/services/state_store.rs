@@ -235,14 +235,10 @@ impl StateStore {
 
     async fn paths(&self, epoch: &str, folder: &str) -> Result<BTreeSet<String>, CopyError> {
         let folder = format!("{}/{epoch}/{folder}", self.root());
-        let listing = StoreFiles(&*self.files)
-            .list(FileCall::List(folder.clone()))
-            .await?;
+        let names = StoreFiles(&*self.files).names(&folder).await?;
 
-        // A bucket lists complete keys.
-        Ok(listing
+        Ok(names
             .iter()
-            .filter_map(|(key, _)| key.rsplit('/').next())
             .map(|name| format!("{folder}/{name}"))
             .collect())
     }
@@ -268,6 +264,18 @@ impl StateStore {
 
     /// Writes a file and reads it back.
     pub(super) async fn write(&self, path: &str, plain: Vec<u8>) -> Result<(), CopyError> {
+        self.put(path, plain).await?;
+
+        // The next attempt would take a damaged chunk for a stored one.
+        if let Err(error) = self.read(path).await {
+            self.remove(path).await?;
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    /// Compresses, encrypts and writes a file.
+    pub(super) async fn put(&self, path: &str, plain: Vec<u8>) -> Result<(), CopyError> {
         let sealer = Arc::clone(&self.sealer);
         let name = path.to_owned();
         let sealed = self
@@ -287,12 +295,6 @@ impl StateStore {
         self.files
             .call(&FileCall::Write(path.to_owned()), sealed)
             .await?;
-
-        // The next attempt would take a damaged chunk for a stored one.
-        if let Err(error) = self.read(path).await {
-            self.remove(path).await?;
-            return Err(error);
-        }
         Ok(())
     }
 

@@ -113,6 +113,15 @@ impl StoreFiles<'_> {
             .collect())
     }
 
+    /// Returns the names of the files in a folder.
+    pub(super) async fn names(self, path: &str) -> Result<Vec<String>, CopyError> {
+        let listing = self.list(FileCall::List(path.to_owned())).await?;
+
+        // A bucket lists complete keys.
+        let names = listing.iter().filter_map(|(key, _)| key.rsplit('/').next());
+        Ok(names.map(str::to_owned).collect())
+    }
+
     /// Lists the verdicts of the tests of a volume's snapshots.
     pub(super) async fn tests(
         self,

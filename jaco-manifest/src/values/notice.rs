@@ -173,6 +173,10 @@ pub enum Notice {
     },
     #[display("the backup of {at} is missing or damaged, so it is skipped")]
     BackupUnreadable { at: Timestamp },
+    #[display("volume {volume} gets the data of {at}; the store lacks the log that follows it")]
+    WalMissing { volume: String, at: Timestamp },
+    #[display("files in volume {volume} that PostgreSQL did not write go back to {at}")]
+    OtherFilesOlder { volume: String, at: Timestamp },
     #[display("{path} is damaged, and is skipped")]
     StateUnreadable { path: String },
     #[display(

@@ -226,6 +226,7 @@ impl Capture {
 
         let mut snapshot = SnapshotFile::new(tree, label.at, &self.origin);
         snapshot.migrations.clone_from(&label.migrations);
+        snapshot.wal.clone_from(&label.wal);
         snapshot.set_tags(label.is_replaced, self.root_ids);
         let sizes = self.entries.iter().map(|entry| entry.stat.size);
         let description = label.deployment.as_deref().map_or(0, str::len);

@@ -2,6 +2,7 @@
 
 use jaco_core::cluster::migrations::MigrationMarks;
 use jaco_core::cluster::volume_copies::VolumeSnapshot;
+use jaco_core::cluster::wal_archive::WalBase;
 use jaco_core::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -33,9 +34,11 @@ pub(crate) struct SnapshotFile {
     tags: Vec<String>,
     #[serde(default)]
     pub(crate) summary: SnapshotSummary,
-    /// restic ignores this field, and drops it when it rewrites a snapshot.
+    /// restic ignores this field and the next, and drops them when it rewrites a snapshot.
     #[serde(default, skip_serializing_if = "MigrationMarks::is_empty")]
     pub(crate) migrations: MigrationMarks,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) wal: Option<Box<WalBase>>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -57,6 +60,7 @@ impl SnapshotFile {
             tags: Vec::new(),
             summary: SnapshotSummary::default(),
             migrations: MigrationMarks::new(),
+            wal: None,
         }
     }
 
@@ -88,6 +92,8 @@ impl SnapshotFile {
             added_bytes: self.summary.data_added_packed,
             origin: self.hostname.clone(),
             migrations: self.migrations.clone(),
+            wal: self.wal.clone(),
+            replay: None,
             is_replaced: self.tags.iter().any(|tag| tag == REPLACED_TAG),
         }
     }

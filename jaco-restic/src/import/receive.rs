@@ -2,17 +2,17 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
-use std::io::{self, Cursor, Read};
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 
-use jaco_core::ports::volume_copies::FileCall;
 use jaco_core::ports::volume_worker::{JobRequest, tree_stream};
 
 use super::frame::{BLOCK_BYTES, FileBlocks, ImportFrame, ListedEntry};
 use crate::capture::block_hashes::BlockHashes;
+use crate::daemon_input::DaemonInput;
 use crate::failure::{IoContext, JobResult, shown};
-use crate::repository::{CallError, FileCalls};
+use crate::repository::FileCalls;
 use crate::restore::flush::flushing;
 use crate::restore::pieces::data_runs;
 use crate::restore::unpack::{create, set_metadata};
@@ -25,11 +25,7 @@ pub(crate) fn receive(
     request: &JobRequest,
     root_ids: RootIds,
 ) -> JobResult<()> {
-    let mut input = DaemonInput {
-        calls,
-        path: format!("{}/{}/stream", request.deployment, request.volume),
-        chunk: Cursor::default(),
-    };
+    let mut input = DaemonInput::new(calls, request);
 
     flushing(root, || {
         let entries = build(root, &mut input).or_cannot("fill", Path::new(""))?;
@@ -174,30 +170,5 @@ impl ReceivedTree {
 
         self.entries.push(entry);
         Ok(())
-    }
-}
-
-/// The stream, as the daemon passes it on.
-struct DaemonInput<'a> {
-    calls: &'a dyn FileCalls,
-    path: String,
-    chunk: Cursor<Vec<u8>>,
-}
-
-impl Read for DaemonInput<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.position() == self.chunk.get_ref().len() as u64 {
-            self.chunk = match self
-                .calls
-                .call(FileCall::Read(self.path.clone(), None), &[])
-            {
-                Ok(chunk) => Cursor::new(chunk),
-                Err(CallError::Missing) => return Err(io::Error::other("the upload ended early")),
-                Err(CallError::Failed(reason) | CallError::NoRoom(reason)) => {
-                    return Err(io::Error::other(reason));
-                }
-            };
-        }
-        self.chunk.read(buffer)
     }
 }

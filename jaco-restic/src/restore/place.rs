@@ -32,6 +32,7 @@ use crate::tree::{FileTime, STAGE_IN_VOLUME, Stat, attributes, walk};
 
 const RECORD: &str = "jaco-prepared.json";
 const NEW_RECORD: &str = "jaco-prepared.json.new";
+/// The first part of `wire::PREPARED_TREE`.
 const STAGE_IN_HOME: &str = "jaco-prepared";
 /// The directory that the root of an empty ext4 file system has.
 const LOST_AND_FOUND: &str = "lost+found";

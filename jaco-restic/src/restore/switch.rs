@@ -1,8 +1,11 @@
 //! Replaces a volume's data with the prepared tree. Every step can be repeated after a crash.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use jaco_core::ports::volume_worker::wire::PREPARED_TREE;
 use jaco_core::ports::volume_worker::{JobFailure, JobFailureKind};
 use rustix::fs::{AtFlags, CWD, utimensat};
 
@@ -23,6 +26,27 @@ impl VolumePlace {
         } else {
             self.exchange_with_volume(&record, warnings)
         }
+    }
+
+    /// Changes the ID of the prepared tree, and lets containers reach that tree.
+    pub(crate) fn relabel(&self, from: &str, to: &str) -> JobResult<()> {
+        let record = self.record()?.filter(|record| record.snapshot == from);
+        let mut record = record.ok_or_else(|| not_prepared(from))?;
+
+        // A container could replace a tree inside the volume with a link to a path of the host.
+        if record.is_in_volume {
+            let message = "no log can be replayed next to this volume, since its directory cannot \
+                           be replaced in one step";
+            return Err(JobFailure::new(JobFailureKind::NoRoom, message));
+        }
+
+        // An engine with `userns-remap` resolves the source of a mount as the containers' root.
+        if self.prepared_tree(&record).is_some() {
+            fs::set_permissions(self.stage(false).directory, Permissions::from_mode(0o711))
+                .or_cannot("open", Path::new(PREPARED_TREE))?;
+        }
+        to.clone_into(&mut record.snapshot);
+        self.write_record(&record)
     }
 
     fn exchange_with_volume(&self, record: &PreparedRecord, warnings: &Warnings) -> JobResult<()> {

@@ -161,7 +161,7 @@ fn while_open<const LABELS: usize>(
 type CopyFigure = fn(&CopyRow) -> Option<u64>;
 
 fn add_volume_metrics(raft: &Arc<RaftConsensus>, metrics: &Arc<Metrics>) {
-    let gauges: [(_, _, CopyFigure); 4] = [
+    let gauges: [(_, _, CopyFigure); 6] = [
         (
             "jaco_volume_backup_timestamp_seconds",
             "Time of the newest backup of a volume",
@@ -181,6 +181,16 @@ fn add_volume_metrics(raft: &Arc<RaftConsensus>, metrics: &Arc<Metrics>) {
             "jaco_volume_standby_timestamp_seconds",
             "Time of the data in the standby copy of a volume",
             |row| Some(row.standby_at?.0 / 1_000),
+        ),
+        (
+            "jaco_volume_wal_since_timestamp_seconds",
+            "Start of the window that the write-ahead log of a volume recovers",
+            |row| Some(row.wal.as_ref()?.since?.0 / 1_000),
+        ),
+        (
+            "jaco_volume_wal_stalled_timestamp_seconds",
+            "End of that window, while the log is not being archived",
+            |row| Some(row.wal.as_ref()?.until?.0 / 1_000),
         ),
     ];
 

@@ -22,6 +22,16 @@ impl ClusterState {
         (!backup.is_implied || is_possible()).then_some(backup)
     }
 
+    /// Returns the time for which a volume's write-ahead log is kept, if that is archived. A backup
+    /// without a pause is not from one instant, so no log can be replayed on it.
+    pub fn wal_window(&self, spec: &DeploymentSpec, key: &str) -> Option<Duration> {
+        spec.policy(key)?.pause?;
+        let window = self.backup_policy(spec, key)?.wal?;
+
+        let is_possible = self.has_writable_store() && spec.name.is_ordinary();
+        (is_possible && !is_split(spec, key) && spec.postgres_on(key).is_some()).then_some(window)
+    }
+
     /// Returns the interval of the standby copy that a volume gets.
     pub fn standby_interval(&self, spec: &DeploymentSpec, key: &str) -> Option<Duration> {
         let policy = spec.policy(key)?;

@@ -137,9 +137,14 @@ pub(crate) fn describe(
         ));
     }
     if is_backed_up {
-        let from = backup.map(|at| format!(" from the backup of {at}"));
+        let has_wal = record.is_some_and(|record| record.wal.is_current());
+        let from = if has_wal {
+            Some(" up to its last seconds".to_owned())
+        } else {
+            backup.map(|at| format!(" from the backup of {at}"))
+        };
         let from = from.filter(|_| standby.is_some()).unwrap_or_default();
-        let is_newer = standby.is_some_and(|copy| backup > Some(copy.snapshot.at));
+        let is_newer = standby.is_some_and(|copy| has_wal || backup > Some(copy.snapshot.at));
         let position = remedies.len() - usize::from(is_newer);
         remedies.insert(
             position,

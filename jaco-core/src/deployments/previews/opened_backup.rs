@@ -21,6 +21,7 @@ use crate::notice::Notice;
 use crate::volumes::restores;
 use crate::volumes::snapshots::SnapshotChoice;
 use crate::volumes::store::SnapshotHistory;
+use crate::volumes::wal_archive::shortfall;
 
 /// An operator's choice of a service and a backup.
 pub(crate) struct OpenedBackup<'a> {
@@ -79,7 +80,13 @@ impl OpenedBackup<'_> {
         }
         confine::services(&mut spec, None);
 
-        let (renamed, notices) = fill_volumes(&source, &spec, &snapshots);
+        let (renamed, mut notices) = fill_volumes(&source, &spec, &snapshots);
+        notices.extend(shortfall::notices(
+            state,
+            &parent.name,
+            &snapshots,
+            self.choice,
+        ));
         let opening = PreviewOpening {
             instance: state.index,
             is_new: true,
@@ -106,10 +113,19 @@ impl OpenedBackup<'_> {
         let mut points = parent.undo_points().map(|point| point.data);
         let saved = points.find(|data| data.snapshots.values().any(|own| own.id == snapshot.id));
         let has_served = |revision: &&Arc<Revision>| {
-            revision.at <= snapshot.at && served.contains_key(&revision.release.release)
+            // The log of an old server can continue after the revision that replaces it.
+            let has_server = snapshot.replay.as_ref().is_none_or(|replay| {
+                let mut services = revision.spec.services.values();
+                services.any(|service| service.container.reference() == replay.image)
+            });
+
+            revision.at <= snapshot.at
+                && has_server
+                && served.contains_key(&revision.release.release)
         };
 
         saved
+            .filter(|_| snapshot.replay.is_none())
             .and_then(|data| parent.revisions.get(&data.base))
             .or_else(|| parent.revisions.values().rfind(has_served))
             .filter(|revision| revision.spec.services.contains_key(self.service))

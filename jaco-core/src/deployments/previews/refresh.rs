@@ -15,6 +15,7 @@ use crate::notice::Notice;
 use crate::volumes::restores::{self, RestoreRequest};
 use crate::volumes::store::SnapshotHistory;
 use crate::volumes::transfers;
+use crate::volumes::wal_archive::shortfall;
 
 /// Returns the transfers that fill `target` from the backups that a request chooses, and notices.
 ///
@@ -70,6 +71,12 @@ pub fn plan_refresh(
         let own = own.ok_or_else(|| refused(format!("{target} has no volume {key} of its own")))?;
         let snapshot = available.get(&volume.engine_name);
         let snapshot = snapshot.ok_or_else(|| request.choice.not_found(name))?;
+        shortfall::check(
+            state,
+            name,
+            (&volume.engine_name, snapshot),
+            &request.choice,
+        )?;
         snapshots.insert(own.engine_name.clone(), snapshot.clone());
     }
 

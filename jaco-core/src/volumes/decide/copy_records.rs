@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::backoff::Backoff;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{BackupFailure, CopyRecord, TransferKind};
+use crate::cluster::wal_archive::WalArchive;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::DeploymentName;
 use crate::time::Timestamp;
@@ -22,6 +23,10 @@ pub(super) fn outdated() -> Error {
         .with("field", "volume")
 }
 
+pub(super) fn shortened(reason: &str) -> String {
+    reason.chars().take(MAX_REASON).collect()
+}
+
 pub(super) fn failure(
     last: Option<&BackupFailure>,
     reason: &str,
@@ -30,7 +35,7 @@ pub(super) fn failure(
 ) -> BackupFailure {
     let attempts = last.map_or(0, |it| it.attempts).saturating_add(1);
     BackupFailure {
-        reason: reason.chars().take(MAX_REASON).collect(),
+        reason: shortened(reason),
         attempts,
         next_attempt_at: now + backoff.delay(attempts),
         is_damage: false,
@@ -56,6 +61,7 @@ pub(crate) fn change(
 /// Drops what a record has about a store that has been replaced.
 pub(super) fn forget_backups(record: &mut CopyRecord) {
     (record.backup, record.tested, record.answered) = (None, None, None);
+    record.wal = WalArchive::default();
 
     // The source of a restore counts as a backup, and lets the schedule write to its repository.
     if let Some(arrival) = &mut record.arrival

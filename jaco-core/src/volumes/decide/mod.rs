@@ -19,3 +19,4 @@ pub(crate) mod transfers;
 pub(crate) mod update_data;
 pub(crate) mod volume_copies;
 pub(crate) mod volumes;
+mod wal_archive;

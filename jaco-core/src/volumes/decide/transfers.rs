@@ -19,6 +19,7 @@ use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::{Arrival, SnapshotIds, Transfer, TransferKind, TransferStage};
 use crate::cluster::volumes::{InstanceState, VolumeId, VolumeLoss};
+use crate::cluster::wal_archive::WalArchive;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::{DeploymentName, Identity, NodeName};
 
@@ -45,6 +46,7 @@ pub(crate) fn begin(state: &mut ClusterState, by: &Identity, new: &Transfer) -> 
         }
         let retry = Transfer {
             snapshots: new.snapshots.clone(),
+            replays: new.replays.clone(),
             sources: new.sources.clone(),
             options: new.options,
             data_at: new.data_at,
@@ -290,6 +292,7 @@ pub(super) fn end_stage(
             (transfer.stage, transfer.snapshots) = (TransferStage::Loading, sent.clone());
             // The new snapshots are in the repositories of its own volumes.
             transfer.sources.clear();
+            transfer.replays.clear();
         }
         // The stage is repeated after that work, and then has nothing left to load.
         (Ok(_), _) if transfer.awaited_work(state).is_some() => {}
@@ -380,6 +383,9 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
         change(state, deployment, volume, |record| {
             (record.standby, record.abandoned) = (None, None);
             record.failures.clear();
+            if transfer.kind != TransferKind::Move {
+                record.wal = WalArchive::default();
+            }
             record.arrival = Some(arrival);
         });
     }
@@ -447,6 +453,7 @@ fn hand_over(state: &mut ClusterState, transfer: &Transfer, volume: &str) {
             && transfer.kind == TransferKind::Restore
         {
             history.restored = Some((snapshot.clone(), now));
+            history.replayed_to = transfer.replays.get(volume).map(|replay| replay.until);
         }
     });
 }

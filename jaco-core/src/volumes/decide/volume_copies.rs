@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, outdated};
 use super::instances::{Transition, transition};
-use super::{copy_findings, deadlines, losses, transfers, update_data};
+use super::{copy_findings, deadlines, losses, transfers, update_data, wal_archive};
 use crate::access::decide::events::record;
 use crate::backoff::Backoff;
 use crate::cluster::audit::EventType;
@@ -17,6 +17,7 @@ use crate::cluster::volume_copies::{
     CopyEvent, CopyKind, CopyRecord, CopyStep, StandbyCopy, Transfer,
 };
 use crate::cluster::volumes::{InstanceState, VolumeId};
+use crate::cluster::wal_archive::WalArchive;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, NodeName};
 use crate::placement::volume_group::VolumeGroup;
@@ -102,6 +103,7 @@ fn report(
                         record.failures.remove(&CopyKind::Test);
                     }
 
+                    wal_archive::after_backup(&mut record.wal, snapshot);
                     record.backup = Some(snapshot.clone());
                     record.answered = answered;
                     record.failures.remove(&CopyKind::Backup);
@@ -178,6 +180,9 @@ fn report(
         CopyEvent::Found { volume, finding } => {
             let id = VolumeId::new(deployment, volume, node);
             copy_findings::apply(state, &id, finding)?;
+        }
+        CopyEvent::Wal { volume, event } => {
+            wal_archive::apply(state, &VolumeId::new(deployment, volume, node), event)?;
         }
         CopyEvent::MovedRemoved { volume } => {
             if state.instance(deployment, volume, node) == Some(InstanceState::Moved) {
@@ -258,6 +263,7 @@ pub(crate) fn after_replacement(state: &mut ClusterState, id: &VolumeId) {
     let is_unused = is_gone && !state.deployments.contains_key(deployment);
     change(state, deployment, volume, |record| {
         record.standby.take_if(|copy| copy.from == id.node);
+        record.wal = WalArchive::default();
         if is_unused {
             *record = CopyRecord::default();
         } else if is_gone {

@@ -4,3 +4,4 @@ pub mod backup;
 pub mod recovery;
 pub mod volume;
 pub mod volume_copies;
+pub mod wal_archive;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::wal_archive::WalRow;
 use crate::cluster::audit::EventType;
 use crate::cluster::copy_delays::CopyPurpose;
 use crate::cluster::deployment::Deployment;
@@ -73,6 +74,9 @@ pub struct CopyRow {
     /// The error of the store, while a running backup retries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store_error: Option<String>,
+    /// The archived write-ahead log of a PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wal: Option<WalRow>,
     /// The interval of the standby copy, or `None` if none is configured.
     pub standby_seconds: Option<u64>,
     pub standby_node: Option<NodeName>,
@@ -281,6 +285,8 @@ fn row(
         store_error: copies
             .retried_error(&deployment.name, name, CopyPurpose::Backup)
             .cloned(),
+        wal: WalRow::of(state, &record.wal, node)
+            .filter(|_| state.wal_window(group.spec, key).is_some()),
         standby_seconds: group.standby_interval(state).map(|it| it.as_secs()),
         standby_node: standby.map(|it| it.node.clone()),
         standby_at: standby.map(|it| it.snapshot.at),
@@ -332,6 +338,10 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                         "continues on {to} after {}, from a copy that is {} old",
                         format_duration(Duration::from_secs(seconds)),
                         age(row.backup.as_ref().map_or(at, |backup| at.max(backup.at)))
+                    ),
+                    _ if row.wal.as_ref().is_some_and(WalRow::is_current) => format!(
+                        "can be restored up to its last seconds, with {restore}",
+                        restore = Suggestion::new("jaco backup restore").arg(&name)
                     ),
                     (Some((to, at)), _) if backup_at <= Some(at) => format!(
                         "continues on {to} with {promote}, from a copy that is {} old",
@@ -395,6 +405,11 @@ pub(crate) fn problems(
 
     for row in rows(state, deployment) {
         let name = row.name();
+        if let Some((problem, advice)) = row.wal.as_ref().and_then(|wal| wal.problem(&name)) {
+            let topic = Topic::of(ProblemKind::BackupFailing, &format!("{name} (log)"));
+            problems.push((topic, problem, advice));
+        }
+
         let mut report = |kind, problem: String, advice: &str| {
             problems.push((Topic::of(kind, &name), problem, advice.to_owned()));
         };

@@ -1,7 +1,9 @@
 //! Backs up volumes to the store, and tests the backups.
 
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding, VolumeSnapshot};
+use jaco_core::cluster::wal_archive::WalEvent;
 use jaco_core::id::DeploymentName;
+use jaco_core::manifest::volume_policy::DEFAULT_WAL_WINDOW;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;
 use jaco_core::ports::volume_copies::{VolumeCheck, WorkerMounts};
 use jaco_core::ports::volume_worker::WorkerJob;
@@ -9,6 +11,7 @@ use jaco_core::volumes::backups::{self, ExpectedRepository};
 use jaco_core::volumes::snapshots::{Retention, SavedDeployment, revision_of_data};
 use jaco_core::volumes::store::TestResult;
 use jaco_core::volumes::tasks::{BackupRun, CopyTask};
+use jaco_core::volumes::wal_archive::recovery::WalRetention;
 use jaco_core::volumes::{OwnedVolume, undo};
 
 use super::capture::{CopySession, TakenSnapshots};
@@ -155,7 +158,7 @@ impl Copier {
     }
 
     /// Returns the deployment with all its files, as JSON.
-    async fn describe(&self, name: &DeploymentName) -> Result<String, CopyError> {
+    pub(super) async fn describe(&self, name: &DeploymentName) -> Result<String, CopyError> {
         let state = self.member.state();
         let revision = revision_of_data(state.deployment(name)?);
         let unread = |error| CopyError::Failed(format!("a file of {name}: {error}"));
@@ -187,7 +190,7 @@ impl Copier {
         let files = StoreFiles(&store);
 
         let settings = files.settings().await?.unwrap_or_default();
-        let all = session.perform(volume, WorkerJob::List).await?.snapshots;
+        let mut all = session.perform(volume, WorkerJob::List).await?.snapshots;
         let deployment = self.member.state().deployments.get(&id.0).cloned();
         let expired = undo::expired(deployment.as_deref(), retention, &settings, &all, new);
 
@@ -202,7 +205,41 @@ impl Copier {
         for snapshot in &expired {
             files.set_verdict(&id, snapshot, None).await?;
         }
+
+        if all.iter().any(|snapshot| snapshot.wal.is_some()) {
+            all.retain(|snapshot| !expired.contains(&snapshot.id));
+            self.expire_wal(session.task, &id, &all, new).await?;
+        }
         Ok(())
+    }
+
+    /// Removes the write-ahead log that the remaining backups of a volume no longer need.
+    async fn expire_wal(
+        &self,
+        task: &CopyTask,
+        id: &OwnedVolume,
+        remaining: &[VolumeSnapshot],
+        new: &VolumeSnapshot,
+    ) -> CopyResult {
+        let state = self.member.state();
+        let spec = state.deployment(&id.0)?.spec();
+        let mut keys = task.volumes.iter();
+        let window = keys
+            .find(|(_, volume)| volume.engine_name == id.1)
+            .and_then(|(key, _)| state.wal_window(spec, key));
+
+        let window = window.unwrap_or(DEFAULT_WAL_WINDOW);
+        let retention = WalRetention::new(&state, remaining, window, new.at);
+        let stream = new.wal.as_ref().map(|base| base.stream.to_string());
+        if let Some(since) = stream.and_then(|stream| retention.since(&stream)) {
+            self.commit_wal(task, &id.1, WalEvent::Trimmed(since)).await;
+        }
+        self.store.wal(id)?.expire(&retention).await
+    }
+
+    async fn commit_wal(&self, task: &CopyTask, volume: &str, event: WalEvent) {
+        let volume = volume.to_owned();
+        self.commit(task, CopyEvent::Wal { volume, event }).await;
     }
 
     /// Restores a snapshot into a scratch volume, checks it, and records the verdict.
@@ -225,13 +262,26 @@ impl Copier {
             let files = StoreFiles(&store);
 
             let slot = self.slots.backups.acquire(&task.deployment).await;
-            let restore = WorkerJob::Restore(snapshot.id.clone());
-            match self.run_test(task, &mounts, &id, snapshot, restore).await {
+            let restore = || {
+                let job = WorkerJob::Restore(snapshot.id.clone());
+                self.run_test(task, &mounts, &id, snapshot, job)
+            };
+            match restore().await {
                 // Without room for the files, all of the snapshot can still be read and checked.
                 Err(CopyError::NoRoom(_)) if check.is_none() => {
                     let verify = WorkerJob::Verify(snapshot.id.clone());
                     self.run_test(task, &WorkerMounts::default(), &id, snapshot, verify)
                         .await?;
+                }
+                Ok(()) if snapshot.wal.is_some() => {
+                    // The backup is of use without its log, so it keeps its own verdict.
+                    let failure = self.test_wal(&id, snapshot, &scratch).await.err();
+                    let failure = failure.map(|error| error.to_string());
+                    if failure.is_some() && check.is_some() {
+                        restore().await?;
+                    }
+                    self.commit_wal(task, &volume, WalEvent::Tested(failure))
+                        .await;
                 }
                 restored => restored?,
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jaco_core::cluster::volume_copies::{SnapshotIds, VolumeSnapshot};
+use jaco_core::cluster::wal_archive::WalBase;
 use jaco_core::ports::volume_copies::VolumeWorker;
 use jaco_core::ports::volume_worker::{JobOutcome, SnapshotLabel, WorkerJob};
 use jaco_core::volumes::snapshots::{Retention, origin};
@@ -105,11 +106,17 @@ impl CopySession<'_> {
             Writers::Running { pause: None } | Writers::Stopped => false,
         };
 
+        let sealed_at = member.clock.now();
         for volume in self.task.names() {
+            let base = match &self.task.work {
+                CopyWork::Backup(run) => run.bases.get(volume).cloned(),
+                _ => None,
+            };
             let label = SnapshotLabel {
                 at,
                 is_replaced: self.is_replaced,
                 migrations: state.migration_marks(&self.task.deployment, volume),
+                wal: base.map(|base| Box::new(WalBase { sealed_at, ..base })),
                 deployment: self.deployment.clone(),
             };
             let job = if is_drafted {

@@ -148,7 +148,7 @@ impl Copier {
         }
     }
 
-    async fn redact(&self, owner: &DeploymentName, message: &str) -> String {
+    pub(super) async fn redact(&self, owner: &DeploymentName, message: &str) -> String {
         match self.member.state().deployments.get(owner) {
             Some(deployment) => self.blobs.secret_values(deployment).await.mask(message),
             None => String::new(),

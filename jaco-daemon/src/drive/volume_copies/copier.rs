@@ -13,6 +13,7 @@ use super::overdue::OverdueCommands;
 use super::slots::WorkerSlots;
 use crate::member::LocalMember;
 use crate::services::blobs::BlobService;
+use crate::services::image_copies::ImageCopies;
 use crate::services::images::ImageService;
 use crate::services::repositories::NodeRepositories;
 use crate::services::snapshot_store::StoreService;
@@ -24,6 +25,7 @@ pub(crate) struct Copier {
     pub(crate) member: LocalMember,
     pub(crate) store: StoreService,
     pub(crate) images: Arc<ImageService>,
+    pub(crate) image_copies: ImageCopies,
     pub(crate) helpers: Arc<dyn VolumeHelpers>,
     pub(crate) guard: Arc<dyn VolumeGuard>,
     pub(crate) volumes: Arc<VolumeService>,

@@ -1,4 +1,5 @@
-//! Copy driver: runs this node's backups, test restores, standby copies and transfers.
+//! Copy driver: runs this node's backups, test restores, standby copies and transfers, and archives
+//! the write-ahead logs of its databases.
 
 mod backup;
 mod capture;
@@ -11,6 +12,8 @@ mod scrub;
 mod slots;
 mod stage;
 mod standby;
+mod wal_archiver;
+mod wal_replay;
 mod work;
 
 use std::collections::BTreeMap;
@@ -20,6 +23,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::volume_copies::CopyEvent;
+use jaco_core::id::ReplicaId;
 use jaco_core::node::health::intervals::{
     COPY_INTERVAL, LOCK_INTERVAL, REPOSITORY_SWEEP_INTERVAL, RESYNC_INTERVAL,
 };
@@ -27,6 +31,7 @@ use jaco_core::placement::volume_group::VolumeGroup;
 use jaco_core::volumes::failover::StrandedGroups;
 use jaco_core::volumes::standby::{Outages, scrub_delay};
 use jaco_core::volumes::tasks::{CopyTask, due};
+use jaco_core::volumes::wal_archive;
 use tokio::time::Instant;
 
 use crate::services::copy_error::CopyError;
@@ -43,6 +48,7 @@ pub(super) struct CopyLoop {
     copier: Arc<Copier>,
     tasks: TaskSet<u64>,
     checks: TaskSet<&'static str>,
+    archivers: TaskSet<ReplicaId>,
     /// The running tasks, by their key in `tasks`.
     running: BTreeMap<u64, CopyTask>,
     last_key: u64,
@@ -58,6 +64,7 @@ impl CopyLoop {
             copier: Arc::new(copier),
             tasks: TaskSet::new(supervisor, "volume_copy"),
             checks: TaskSet::new(supervisor, "volume_check"),
+            archivers: TaskSet::new(supervisor, "wal_archive"),
             running: BTreeMap::new(),
             last_key: 0,
             outages: Outages::default(),
@@ -147,6 +154,14 @@ impl CopyLoop {
                 self.tasks.spawn(self.last_key, run);
             }
         }
+
+        for task in wal_archive::due(state, &member.name) {
+            if !self.archivers.busy().contains(&task.replica) {
+                let replica = task.replica.clone();
+                let run = wal_archiver::run(Arc::clone(&self.copier), task);
+                self.archivers.spawn(replica, without_deadline(run));
+            }
+        }
     }
 }
 
@@ -165,6 +180,7 @@ impl Reconciler for CopyLoop {
             biased;
             () = self.tasks.finished() => {}
             () = self.checks.finished() => {}
+            () = self.archivers.finished() => {}
         }
     }
 

@@ -14,6 +14,7 @@ use jaco_core::volumes::presence::mark_created;
 use jaco_core::volumes::tasks::CopyTask;
 
 use super::copier::Copier;
+use super::wal_replay::ReplayPlace;
 use super::work::CopyResult;
 use crate::services::copy_error::CopyError;
 
@@ -90,7 +91,14 @@ impl Copier {
             .await?;
         for (name, snapshot) in &transfer.snapshots {
             let restore = WorkerJob::Restore(snapshot.clone());
-            session.perform(&transfer.sources[name], restore).await?;
+            let source = &transfer.sources[name];
+            session.perform(source, restore).await?;
+
+            if let Some(replay) = transfer.replays.get(name) {
+                let place = ReplayPlace::Volume(&mounts.volumes[source]);
+                self.replay_wal(&(origin.clone(), source.clone()), replay, place)
+                    .await?;
+            }
         }
         session.worker.close().await;
 

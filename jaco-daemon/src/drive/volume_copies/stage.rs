@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use jaco_core::cluster::volume_copies::{
     CopyEvent, CopyFinding, CopyKind, SnapshotIds, Transfer, TransferKind, TransferStage,
 };
+use jaco_core::cluster::wal_archive::WalReplay;
 use jaco_core::manifest::spec::VolumeSpec;
 use jaco_core::node::containers::labels::VOLUME_LABEL;
 use jaco_core::node::health::intervals::LOCK_INTERVAL;
@@ -19,11 +20,15 @@ use jaco_core::volumes::presence::mark_created;
 use jaco_core::volumes::restores::newer_standby;
 use jaco_core::volumes::tasks::CopyTask;
 
-use super::capture::{Writers, snapshot_ids};
+use super::capture::{CopySession, Writers, snapshot_ids};
 use super::copier::Copier;
 use super::scrub::ScratchVolumes;
+use super::wal_replay::ReplayPlace;
 use super::work::{CopyResult, volume_ids};
 use crate::services::copy_error::CopyError;
+
+/// The ID of a prepared tree while a log is being replayed on it.
+const REPLAYING: &str = "replaying";
 
 /// A snapshot that a volume gets.
 struct SnapshotLoad {
@@ -32,6 +37,19 @@ struct SnapshotLoad {
     source: String,
     snapshot: String,
     overwrites: bool,
+    /// The write-ahead log to replay, with the volume that has written it.
+    replay: Option<(OwnedVolume, WalReplay)>,
+}
+
+impl SnapshotLoad {
+    /// Returns the ID of a tree on which the log has been replayed, if that happens before the
+    /// switch. Otherwise there is no data to protect, or no room for it.
+    fn replayed_id(&self, id: u64, transfer: &Transfer) -> Option<String> {
+        let (_, replay) = self.replay.as_ref()?;
+
+        (transfer.is_in_place() && !self.overwrites)
+            .then(|| format!("{}-{id}-{}", self.snapshot, replay.until.0))
+    }
 }
 
 impl Copier {
@@ -237,6 +255,16 @@ impl Copier {
 
         // Verify every snapshot before any volume is replaced.
         for load in &loads {
+            if let Some(replayed) = load.replayed_id(id, transfer) {
+                let volume = &mounts.volumes[&load.source];
+                self.prepare_replayed(&mut session, load, volume, &replayed)
+                    .await?;
+                continue;
+            }
+            if let Some((source, replay)) = load.replay.as_ref().filter(|_| !is_last) {
+                self.verify_wal(source, replay).await?;
+            }
+
             let snapshot = load.snapshot.clone();
             let job = match (load.overwrites, is_last) {
                 (false, _) => WorkerJob::Prepare(snapshot),
@@ -254,12 +282,18 @@ impl Copier {
 
         if is_last {
             for load in &loads {
+                let replayed = load.replayed_id(id, transfer);
                 let job = if load.overwrites {
                     WorkerJob::Overwrite(load.snapshot.clone())
                 } else {
-                    WorkerJob::Switch(load.snapshot.clone())
+                    WorkerJob::Switch(replayed.as_ref().unwrap_or(&load.snapshot).clone())
                 };
                 session.perform(&load.source, job).await?;
+
+                if let (Some((source, replay)), None) = (&load.replay, replayed) {
+                    let place = ReplayPlace::Volume(&mounts.volumes[&load.source]);
+                    self.replay_wal(source, replay, place).await?;
+                }
             }
 
             for id in &volume_ids(task) {
@@ -273,6 +307,40 @@ impl Copier {
         if !is_last && !task.names().any(|name| self.locks.is_incoming(name)) {
             self.idle_workers.keep(id, session.worker, mounts);
         }
+        Ok(())
+    }
+
+    /// Prepares a snapshot and replays its log on that tree, which then has the ID `replayed`.
+    async fn prepare_replayed(
+        &self,
+        session: &mut CopySession<'_>,
+        load: &SnapshotLoad,
+        volume: &VolumeSpec,
+        replayed: &str,
+    ) -> CopyResult {
+        let relabel = |from: &str, to: &str| WorkerJob::Relabel {
+            from: from.to_owned(),
+            to: to.to_owned(),
+        };
+
+        // An earlier stage or attempt may have done all of this.
+        let found = session
+            .perform(&load.source, relabel(replayed, replayed))
+            .await;
+        let (Err(_), Some((source, replay))) = (found, &load.replay) else {
+            return Ok(());
+        };
+
+        let prepare = WorkerJob::Prepare(load.snapshot.clone());
+        session.perform(&load.source, prepare).await?;
+        session
+            .perform(&load.source, relabel(&load.snapshot, REPLAYING))
+            .await?;
+        self.replay_wal(source, replay, ReplayPlace::PreparedTree(volume))
+            .await?;
+        session
+            .perform(&load.source, relabel(REPLAYING, replayed))
+            .await?;
         Ok(())
     }
 
@@ -399,12 +467,18 @@ impl Copier {
 }
 
 fn loads(transfer: &Transfer) -> Vec<SnapshotLoad> {
+    let parent = transfer.deployment.parent();
+    let owner = parent.as_ref().unwrap_or(&transfer.deployment);
+
     let loads = transfer.volumes.values().filter_map(|volume| {
         let name = &volume.engine_name;
+        let source = transfer.sources.get(name).unwrap_or(name);
+        let replay = transfer.replays.get(name).cloned();
 
         Some(SnapshotLoad {
             volume: name.clone(),
-            source: transfer.sources.get(name).unwrap_or(name).clone(),
+            source: source.clone(),
+            replay: replay.map(|replay| ((owner.clone(), source.clone()), replay)),
             snapshot: transfer.snapshots.get(name)?.clone(),
             overwrites: transfer.options.overwrites,
         })
@@ -417,6 +491,9 @@ fn with_advice(error: CopyError, transfer: &Transfer) -> CopyError {
     let advice = match (&error, transfer.kind) {
         (CopyError::NoRoom(_), _) if transfer.is_in_place() => {
             "pass --overwrite to delete the current data first, or free some space on a full disk"
+        }
+        (CopyError::Failed(_), _) if !transfer.replays.is_empty() => {
+            "`jaco backup restore --snapshot <id>` restores a backup without its log"
         }
         (CopyError::Damaged(_), TransferKind::Restore) => {
             "choose another snapshot from `jaco backup list <deployment>`, or, if the store has \

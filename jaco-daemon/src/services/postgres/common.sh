@@ -42,6 +42,11 @@ is_data() {
     esac
 }
 
+# Prints a variable of the image, or the file that its `_FILE` variable names.
+setting() {
+    if [ -n "$1" ]; then printf %s "$1"; elif [ -n "$2" ]; then cat "$2"; fi
+}
+
 is_root() {
     [ "$(id -u)" = 0 ]
 }

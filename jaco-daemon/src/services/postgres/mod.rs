@@ -1,4 +1,4 @@
-//! Puts the scripts for PostgreSQL into the containers that need them.
+//! The scripts for PostgreSQL, and the containers that run them.
 //!
 //! They use only the tools of the service's image. An upgrade works in `.jaco-upgrade` in the
 //! volume, where each script leaves a file for the next:
@@ -12,13 +12,23 @@
 //!
 //! Until `switching`, the old version can start, and then deletes the folder.
 
+pub(crate) mod session;
+
+use jaco_core::cluster::wal_archive::WalStream;
 use jaco_core::manifest::extras::ConversionStep;
 use jaco_core::node::containers::DesiredReplica;
 use jaco_core::node::containers::postgres::{self, PostgresScript};
 use jaco_core::ports::container_runtime::{ContainerRequest, ContainerRuntime, RuntimeError};
+use jaco_core::ports::volume_copies::VolumeCheck;
+use jaco_core::volumes::wal_archive::WalNote;
+use jaco_core::volumes::wal_archive::pieces::WalRange;
 
 const COMMON: &str = include_str!("common.sh");
 const SERVER: &str = include_str!("server.sh");
+
+/// The paths at which a replay finds its volume and its log.
+const REPLAY_VOLUME: &str = "/jaco/volume";
+pub(crate) const REPLAY_LOG: &str = "/jaco/log";
 
 /// Runs the container's own command, after a subshell has kept the script's variables from it.
 const HAND_OVER: &str = ")\n[ $? = 0 ] || exit 1\nshift 3\nexec \"$@\"\n";
@@ -40,6 +50,36 @@ pub(crate) async fn add_script(
         request.spec.command = Some(arguments);
     }
     Ok(())
+}
+
+/// Returns the container that replays a range of a stream.
+pub(crate) fn replay(
+    image: String,
+    note: &WalNote,
+    stream: &WalStream,
+    range: &WalRange,
+) -> VolumeCheck {
+    let command = [
+        "/bin/sh",
+        "-c",
+        &[COMMON, include_str!("replay.sh")].concat(),
+        "jaco",
+        REPLAY_VOLUME,
+        &note.folder,
+        REPLAY_LOG,
+        include_str!("fetch.sh"),
+        &range.last_record_end().to_string(),
+        &stream.segment_bytes.to_string(),
+    ];
+    VolumeCheck {
+        image,
+        command: command.map(str::to_owned).into(),
+        user: note.server.user.clone(),
+        // Every user of the host can read the arguments of a process.
+        environment: [("JACO_SETTINGS".to_owned(), note.settings.clone())].into(),
+        mounts: vec![(REPLAY_VOLUME.to_owned(), None)],
+        uses_prepared_tree: false,
+    }
 }
 
 fn source(script: PostgresScript) -> String {

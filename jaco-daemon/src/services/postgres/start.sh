@@ -66,11 +66,6 @@ finish_upgrade() {
     fi
 }
 
-# Prints a variable of the image, or the file that its `_FILE` variable names.
-setting() {
-    if [ -n "$1" ]; then printf %s "$1"; elif [ -n "$2" ]; then cat "$2"; fi
-}
-
 fingerprint() {
     digest=$(printf %s "$1$password" | sha256sum)
     echo "$1 ${digest%% *}"

@@ -56,6 +56,8 @@ function volumeCard(row, stored) {
     backup && ["Last backup", ago(backup.at)],
     row.tested_at && ["Last tested backup", ago(row.tested_at)],
     next && ["Next backup", soon(next)],
+    row.wal?.since && ["Restores any time",
+      `from ${clock(row.wal.since)} to ${row.wal.until ? clock(row.wal.until) : "now"}`],
     row.standby_node && [`Standby copy on ${row.standby_node}`, ago(row.standby_at)],
   ]),
   stored && (backup || next) && (stored.data ? backups(row, stored.data) : missing(stored)));
@@ -115,10 +117,10 @@ function progress({ transfer, backup, is_requested: isRequested, next_backup_at:
   return !next && state(backup ? "not_scheduled" : "no_backup");
 }
 
-function problems({ transfer, abandoned, errors = {}, set_aside_on: aside = [] }) {
+function problems({ transfer, abandoned, wal, errors = {}, set_aside_on: aside = [] }) {
   return [
     abandoned && `the last restore or move was abandoned: ${abandoned}`,
-    transfer?.error, ...Object.values(errors),
+    transfer?.error, wal?.error, wal?.test_error, ...Object.values(errors),
     ...aside.map((node) => `${node} keeps other data aside`),
   ].filter(Boolean);
 }
