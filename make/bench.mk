@@ -28,6 +28,10 @@ bench/backup: deps release
 bench/pause: deps release
 	@JACO_BIN_DIR=$(or $(JACO_BIN_DIR),$(CURDIR)/$(RELEASE)) $(BENCH) pause
 
+#: The cost of PostgreSQL's archived log, and a restore to a time compared with pgBackRest
+bench/postgres: deps release
+	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) postgres
+
 #: The gap of a PostgreSQL that moves in, compared with a restart (MEGABYTES=2000)
 bench/move: apps-root release $(JACO_COMPOSE)
 	@JACO_COMPOSE=$(JACO_COMPOSE) JACO_BIN_DIR=$(CURDIR)/$(RELEASE) TIMEOUT=600 \

@@ -13,6 +13,7 @@ mod mesh;
 mod parity;
 mod pause;
 mod ports;
+mod postgres;
 mod push;
 mod rollout;
 mod scale;
@@ -68,6 +69,8 @@ enum Action {
     Pause,
     /// A published TCP port, compared with `docker run -p` and `HAProxy`.
     Ports,
+    /// The cost of PostgreSQL's archived log, and a restore to a time compared with pgBackRest.
+    Postgres,
     /// A new version of a large image to three nodes, compared with a registry.
     Push,
     /// A rolling update of three replicas, compared with Docker Swarm.
@@ -124,6 +127,7 @@ fn main() -> Result<()> {
         Action::Conformance => conformance::main(),
         Action::Parity => parity::main(),
         Action::Pause => pause::main(),
+        Action::Postgres => postgres::main(),
         Action::Ports => ports::main(),
         Action::Push => push::main(),
         Action::Rollout => rollout::main(),

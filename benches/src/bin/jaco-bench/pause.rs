@@ -18,9 +18,9 @@ use jaco_testkit::postgres::{DATA, pgbench, push_image, query};
 use jaco_testkit::project::Project;
 use serde_json::Value;
 
-const PORT: u16 = 5432;
+pub(crate) const PORT: u16 = 5432;
 /// The scale of pgbench for a database of about 1 GB.
-const SCALE_PER_GIGABYTE: usize = 66;
+pub(crate) const SCALE_PER_GIGABYTE: usize = 66;
 /// The default interval of a standby copy, and some time to take it.
 const DEFAULT_COPY_SECONDS: usize = 360;
 const DISK_BYTES: u64 = 20 << 30;
@@ -62,7 +62,7 @@ fn measure(file_system: &str) -> Result<()> {
 }
 
 /// Runs pgbench, and returns its transactions per second.
-fn rate(host: &Host, seconds: usize) -> Result<f64> {
+pub(crate) fn rate(host: &Host, seconds: usize) -> Result<f64> {
     query(host, PORT, "CHECKPOINT")?;
     let report = pgbench(
         host,
@@ -120,7 +120,7 @@ fn deploy_database(bed: &Bed, project: &Project) -> Result<()> {
     .map(drop)
 }
 
-fn apply(host: &Host, project: &Project, settings: &str) -> Result<()> {
+pub(crate) fn apply(host: &Host, project: &Project, settings: &str) -> Result<()> {
     project.write("jaco.yaml", &format!("deployment: shop\n{settings}"))?;
     host.jaco_text(&["apply", &project.path("jaco.yaml"), "--wait"])
         .map(drop)
