@@ -13,7 +13,9 @@ use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, Replic
 use crate::cluster::node::NodeCondition;
 use crate::cluster::queries::expected_revision;
 use crate::cluster::queries::stranded::is_stranded;
+use crate::cluster::sync_pair::{StandbyLogin, SyncEvent, SyncPhase};
 use crate::cluster::update::UpdateRecord;
+use crate::cluster::volume_copies::{CopyEvent, CopyStep};
 use crate::cluster::{ClusterState, Command};
 use crate::deployments::view::changes::{Change, changes};
 use crate::error::{Error, ErrorCode};
@@ -342,6 +344,11 @@ impl DryRun {
     fn run_until_converged(&mut self) {
         let mut planner = Planner::default();
         for _ in 0..MAX_ROUNDS {
+            if self.simulate_pairs() {
+                self.simulate_nodes();
+                continue;
+            }
+
             let steps = decide(&mut planner, &self.state, self.now);
             if steps.is_empty() {
                 let Some(due) = planner.due(self.now) else {
@@ -356,13 +363,53 @@ impl DryRun {
         }
     }
 
+    /// Simulates the nodes of each pair taking its next step without a failure. Returns true if
+    /// there was one.
+    fn simulate_pairs(&mut self) -> bool {
+        let index = self.state.index;
+
+        for (name, deployment) in &self.state.deployments.clone() {
+            for (volume, pair) in &deployment.sync_pairs {
+                let (reporter, event) = match pair.phase {
+                    SyncPhase::Resting | SyncPhase::Synchronous => continue,
+                    SyncPhase::Ending => (&pair.primary, SyncEvent::Ended),
+                    SyncPhase::Preparing => {
+                        (&pair.primary, SyncEvent::Prepared(StandbyLogin::default()))
+                    }
+                    SyncPhase::Copying => (&pair.primary, SyncEvent::CaughtUp),
+                    SyncPhase::Joining => (&pair.primary, SyncEvent::Confirmed),
+                    SyncPhase::Checkpointing => (&pair.primary, SyncEvent::Checkpointed),
+                    SyncPhase::SwitchingOver | SyncPhase::FailingOver => {
+                        (&pair.replica, SyncEvent::Promoted)
+                    }
+                };
+
+                if let Some(reporter) = reporter
+                    .as_ref()
+                    .filter(|own| !self.state.is_lost(&own.node))
+                {
+                    self.apply_command(Command::VolumeCopies(CopyStep::Report {
+                        node: reporter.node.clone(),
+                        deployment: name.clone(),
+                        event: CopyEvent::Sync {
+                            volume: volume.clone(),
+                            attempt: pair.attempt,
+                            event,
+                        },
+                    }));
+                }
+            }
+        }
+        self.state.index != index
+    }
+
     /// Simulates every reachable node converging on the state.
     fn simulate_nodes(&mut self) {
         let live = self.state.nodes.values();
         let live = live.filter(|node| node.condition == NodeCondition::Reachable);
         let live: Vec<NodeName> = live.map(|node| node.name.clone()).collect();
         let mut seen: BTreeMap<NodeName, Vec<Observed>> = BTreeMap::new();
-        for replica in self.state.replicas() {
+        for replica in self.state.replicas_and_standbys() {
             let observed = seen.entry(replica.node.clone()).or_default();
             let deployment = &self.state.deployments[&replica.deployment];
             observed.extend(expected_observation(deployment, replica));

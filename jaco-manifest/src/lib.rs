@@ -77,6 +77,7 @@ pub mod spec;
 pub mod spec_hash;
 pub mod starter;
 pub mod storage;
+mod sync_standby;
 mod tuning;
 pub mod used_tags;
 mod validate;

@@ -107,6 +107,7 @@ fn implied() -> VolumePolicy {
         }),
         standby: Some(DEFAULT_STANDBY),
         is_standby_implied: true,
+        is_synchronous: false,
         promote_after: None,
         pause: Some(DEFAULT_PAUSE),
     }
@@ -158,14 +159,24 @@ fn policy(
         timeout = own.as_ref().and_then(|(_, timeout)| *timeout);
         policy.backup = own.map(|(backup, _)| backup);
     }
-    if let Some(standby) = fields.take("standby", or_off(at_least(MIN_STANDBY))) {
-        policy.standby = standby;
+    let standby = fields.take("standby", |view| match view.node.as_text() {
+        Some("sync") if is_of_volume => Some((None, true)),
+        Some("sync") => {
+            view.invalid("`standby: sync` belongs to one volume: move it below volumes")
+        }
+        _ => Some((or_off(at_least(MIN_STANDBY))(view)?, false)),
+    });
+    if let Some(standby) = standby {
+        (policy.standby, policy.is_synchronous) = standby;
         policy.is_standby_implied = false;
     }
 
     let is_off = policy.standby.is_none() && !policy.is_standby_implied;
     let after = fields.take("promote_after", |view| {
         let after = or_off(at_least(MIN_PROMOTE_AFTER))(view)?;
+        if policy.is_synchronous && after.is_some() {
+            return view.invalid("`standby: sync` takes over at once; remove promote_after");
+        }
         if is_off && after.is_some() {
             return view.invalid("promote_after needs a standby copy, such as `standby: 5m`");
         }

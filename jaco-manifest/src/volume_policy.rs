@@ -28,6 +28,9 @@ pub struct VolumePolicy {
     /// True if `jaco.yaml` does not set `standby`, which then needs several nodes.
     #[serde(default)]
     pub is_standby_implied: bool,
+    /// True if a PostgreSQL streams its commits to a standby, in place of a copy at intervals.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_synchronous: bool,
     /// The time after the loss of the volume's node at which the standby copy is promoted.
     pub promote_after: Option<Duration>,
     /// The longest pause of the volume's containers, or `None` to copy while they run.

@@ -11,6 +11,7 @@ pub mod fakes;
 pub mod fuzz;
 pub mod manifests;
 pub mod postgres;
+pub mod postgres_pair;
 pub mod project;
 pub mod routes;
 pub mod sample_image;

@@ -23,7 +23,7 @@ exec postgres -D /var/lib/postgresql/data -c listen_addresses='*' -c unix_socket
 ";
 
 /// Returns the `bin` folder of the newest PostgreSQL version on this machine.
-fn programs() -> Result<PathBuf> {
+pub(crate) fn programs() -> Result<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").context("PostgreSQL is not installed")?;
     let programs = versions.flatten().map(|version| version.path().join("bin"));
     let newest = programs.filter(|path| path.join("postgres").exists()).max();
@@ -55,7 +55,7 @@ pub fn push_image(bed: &Bed, project: &Project) -> Result<String> {
 
 /// Returns the rows of a statement, through a published port of a node.
 pub fn query(host: &Host, port: u16, statement: &str) -> Result<String> {
-    // A connection that is open when the database's host is lost gets no reset.
+    // Without a standby, a connection that is open when its host is lost gets no reset.
     let mut psql = Command::new("timeout");
     psql.arg("60").arg(programs()?.join("psql"));
     let address = format!(

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
+use etherparse::PacketBuilder;
 use jaco_core::ports::HostError;
 use netlink_packet_core::{
     NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload,
@@ -23,15 +24,20 @@ use netlink_packet_netfilter::{
 };
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use netlink_sys::{Socket, SocketAddr};
+use socket2::{Domain, Type};
 
 /// The kernel's numbers for some states of TCP.
 const SYN_SENT: u8 = 1;
 const TIME_WAIT: u8 = 7;
 const CLOSE: u8 = 8;
+/// `IPPROTO_RAW`, for packets that have their own IP header.
+const RAW_PACKETS: i32 = 255;
 
 /// A TCP connection or a UDP flow.
+#[derive(Clone, Copy)]
 pub(super) struct TrackedFlow {
     pub(super) client: Ipv4Addr,
+    pub(super) client_port: u16,
     pub(super) destination: SocketAddrV4,
     /// The destination after NAT.
     pub(super) receiver: SocketAddrV4,
@@ -50,25 +56,61 @@ pub(super) enum FlowStage {
 pub(super) async fn forget(
     is_stale: impl Fn(&TrackedFlow) -> bool + Send + 'static,
 ) -> Result<(), HostError> {
+    with_socket(move |socket| delete(socket, is_stale).map(drop)).await
+}
+
+/// Deletes the TCP connections to `receivers`, and makes their clients send a packet.
+///
+/// A client that waits for a reply sends nothing, and a forged reset would need its sequence
+/// number. It answers any SYN though (RFC 5961), and the next receiver resets that answer.
+pub(super) async fn reset(receivers: BTreeSet<Ipv4Addr>) -> Result<(), HostError> {
     with_socket(move |socket| {
-        // Unlike the original tuple, that of the reply cannot match a later flow from the same
-        // port, since that has another receiver.
-        let mut stale = Vec::new();
-        each_flow(socket, |flow, reply| {
-            stale.extend(is_stale(flow).then(|| reply.to_vec()));
+        let flows = delete(socket, |flow| {
+            matches!(flow.stage, FlowStage::Open | FlowStage::Unanswered)
+                && receivers.contains(flow.receiver.ip())
         })?;
 
-        for tuple in stale {
-            let delete = ConntrackMessage::Delete(vec![ConntrackAttribute::CtaTupleReply(tuple)]);
-            match request(socket, delete, NLM_F_ACK, |_| {}) {
-                // The flow has expired since the dump.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                deleted => deleted?,
-            }
+        let raw = socket2::Socket::new(Domain::IPV4, Type::RAW, Some(RAW_PACKETS.into()))?;
+        for flow in flows.iter().filter(|flow| flow.stage == FlowStage::Open) {
+            // Unlike a plain SYN, this does not begin a new flow in the kernel's table.
+            let mut packet = Vec::new();
+            PacketBuilder::ipv4(flow.destination.ip().octets(), flow.client.octets(), 64)
+                .tcp(flow.destination.port(), flow.client_port, 0, 0)
+                .syn()
+                .ack(0)
+                .write(&mut packet, &[])
+                .map_err(io::Error::other)?;
+
+            // A client without a route is gone.
+            let _ = raw.send_to(&packet, &SocketAddrV4::new(flow.client, 0).into());
         }
         Ok(())
     })
     .await
+}
+
+/// Deletes the flows that are stale, and returns them.
+fn delete(
+    socket: &Socket,
+    is_stale: impl Fn(&TrackedFlow) -> bool,
+) -> io::Result<Vec<TrackedFlow>> {
+    // Unlike the original tuple, that of the reply cannot match a later flow from the same port,
+    // since that has another receiver.
+    let mut stale = Vec::new();
+    each_flow(socket, |flow, reply| {
+        stale.extend(is_stale(flow).then(|| (*flow, reply.to_vec())));
+    })?;
+
+    let (flows, tuples): (Vec<_>, Vec<_>) = stale.into_iter().unzip();
+    for tuple in tuples {
+        let delete = ConntrackMessage::Delete(vec![ConntrackAttribute::CtaTupleReply(tuple)]);
+        match request(socket, delete, NLM_F_ACK, |_| {}) {
+            // The flow has expired since the dump.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            deleted => deleted?,
+        }
+    }
+    Ok(flows)
 }
 
 /// Returns the receivers of the wanted flows.
@@ -139,6 +181,7 @@ fn parse(attributes: &[ConntrackAttribute]) -> Option<(TrackedFlow, &[Tuple])> {
     Some((
         TrackedFlow {
             client: *client.ip(),
+            client_port: client.port(),
             destination,
             receiver,
             stage,

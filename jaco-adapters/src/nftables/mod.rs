@@ -104,6 +104,10 @@ impl Firewall for Nftables {
         .await
     }
 
+    async fn reset_connections(&self, receivers: &BTreeSet<Ipv4Addr>) -> Result<(), HostError> {
+        conntrack::reset(receivers.clone()).await
+    }
+
     async fn forward_ports(&self, forwards: Option<&PortForwards>) -> Result<(), HostError> {
         let mut table = self.ports.lock().await;
 

@@ -72,22 +72,14 @@ fn lose(stack: &mut Stack, host: &Host, step: Step, works_without: bool) {
     stack.expect_loss_of(host);
 
     stack.under_load(step, |stack| {
-        host.link_down().unwrap();
-        host.kill_daemon().unwrap();
-        let containers = host.docker_text(&["ps", "--quiet"]).unwrap();
-        let kill: Vec<&str> = ["kill"].into_iter().chain(containers.lines()).collect();
-        // This fails if the host has no container.
-        host.docker(&kill).unwrap();
-        host.kill_engine().unwrap();
+        host.power_off().unwrap();
 
         stack.wait_for_node(host, "unreachable");
         if works_without {
             stack.wait_until_usable();
         }
 
-        host.link_up().unwrap();
-        host.start_engine().unwrap();
-        host.start_daemon().unwrap();
+        host.power_on().unwrap();
         stack.wait_for_node(host, "ready");
     });
 }

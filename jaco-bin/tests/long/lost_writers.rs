@@ -113,13 +113,7 @@ fn kill_under_writes(home: &Host, name: &str, round: usize) -> [String; KINDS.le
         }
         thread::sleep(random_time(1_000));
 
-        home.link_down().unwrap();
-        home.kill_daemon().unwrap();
-        let all = home.docker_text(&["ps", "--quiet"]).unwrap();
-        // This fails for a helper that has just ended.
-        home.docker(&Vec::from_iter(["kill"].into_iter().chain(all.lines())))
-            .unwrap();
-        home.kill_engine().unwrap();
+        home.power_off().unwrap();
 
         clients.map(|client| client.join().unwrap().unwrap())
     })

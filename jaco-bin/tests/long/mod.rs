@@ -21,6 +21,7 @@ mod openapi;
 mod packages;
 mod postgres;
 mod postgres_changes;
+mod postgres_faults;
 mod slow_engine;
 mod total_loss;
 mod up;

@@ -1,14 +1,12 @@
-//! Upgrades real PostgreSQL servers, changes their passwords and restores them to a time. The steps
-//! are in `team/postgres.sh` and `team/wal.sh`. Versions other than Debian's need `micromamba`.
+//! Upgrades real PostgreSQL servers, changes their passwords and restores them to a time, also with
+//! a synchronous standby. The steps are in `postgres.sh`, `wal.sh` and `standby.sh` of `team/`.
+//! Versions other than Debian's need `micromamba`.
 
-use std::process::Command;
-
-use jaco_testkit::bed::install;
+use jaco_testkit::bed::{SOON, install, poll_until};
+use jaco_testkit::postgres_pair::{await_pair, push_official_image};
 
 use crate::support::bed;
 use crate::support::team::Team;
-
-const IMAGE_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/postgres/image.sh");
 
 /// Forms a cluster whose registry has these major versions.
 fn team(cluster: &str, hosts: usize, majors: &[&str]) -> Team {
@@ -16,20 +14,12 @@ fn team(cluster: &str, hosts: usize, majors: &[&str]) -> Team {
         install(package).unwrap();
     }
     let bed = bed(cluster, hosts);
-    let host = bed.host(1);
-    let engine = host.environment().into_iter();
-    let engine = Vec::from_iter(engine.filter(|(name, _)| *name == "DOCKER_HOST"));
 
     let servers = majors
         .iter()
         .map(|major| (*major, format!("postgres:{major}")));
     for (major, name) in servers.chain([("15", "client:1".to_owned())]) {
-        let image = bed.image(&name);
-        let mut import = Command::new(IMAGE_SCRIPT);
-        import.args([major, &image]).envs(engine.clone());
-
-        assert!(import.status().unwrap().success(), "cannot import {name}");
-        host.docker_text(&["push", "--quiet", &image]).unwrap();
+        push_official_image(&bed, major, &name).unwrap();
     }
 
     Team::form(bed)
@@ -68,4 +58,44 @@ fn lost_host_costs_only_the_last_seconds() {
     team.bed.host(3).kill_daemon().unwrap();
     team.bed.host(3).stop_engine().unwrap();
     team.run("wal", "recover_from_loss");
+}
+
+#[test]
+#[ignore = "run by `make check NAME=guides`"]
+fn standby_follows_a_database_through_its_life() {
+    team("pglife", 3, &["18"]).run("standby", "life");
+}
+
+#[test]
+#[ignore = "run by `make check NAME=guides`"]
+fn standby_follows_restores_and_a_major_upgrade() {
+    team("pgdata", 3, &["14", "15"]).run("standby", "new_data");
+}
+
+#[test]
+#[ignore = "run by `make check NAME=guides`"]
+fn failover_resets_a_waiting_client_and_fences() {
+    let team = team("pgreset", 3, &["15"]);
+    team.run("standby", "before_loss");
+    let primary = await_pair(&team.bed).unwrap()[0];
+
+    primary.daemon().pause().unwrap();
+    primary.link_down().unwrap();
+    team.run("standby", "after_loss");
+    poll_until(SOON, "the guard kills the primary", || {
+        !primary.docker_text(&["ps"]).unwrap().contains("shop-db")
+    })
+    .unwrap();
+
+    primary.link_up().unwrap();
+    primary.daemon().resume().unwrap();
+    assert_eq!(await_pair(&team.bed).unwrap()[1].index(), primary.index());
+    let standby = primary
+        .docker_text(&["ps", "--quiet", "--filter", "name=shop-db"])
+        .unwrap();
+    let log = primary.docker(&["logs", &standby]).unwrap().stderr;
+    assert!(
+        String::from_utf8_lossy(&log).contains("pg_rewind: Done!"),
+        "it was copied again"
+    );
 }

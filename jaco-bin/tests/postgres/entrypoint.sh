@@ -26,7 +26,7 @@ if [ ! -s "$PGDATA/PG_VERSION" ]; then
     echo "${POSTGRES_PASSWORD:-$(cat "$POSTGRES_PASSWORD_FILE")}" >/tmp/password
     export PGUSER="${POSTGRES_USER:-postgres}"
     initdb --no-sync --encoding UTF8 --username "$PGUSER" --pwfile /tmp/password
-    echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
+    echo "host all all all ${POSTGRES_HOST_AUTH_METHOD:-scram-sha-256}" >>"$PGDATA/pg_hba.conf"
     echo "listen_addresses = '*'" >>"$PGDATA/postgresql.conf"
 
     pg_ctl start --options "-c listen_addresses=''"

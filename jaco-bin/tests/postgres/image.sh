@@ -27,9 +27,10 @@ mkdir -m 755 "$context/root"
 cd "$context/root"
 
 programs=(/usr/bin/busybox /usr/sbin/gosu /usr/lib/*/libnss_wrapper.so "$modules/plpgsql.so")
+programs+=("$modules/libpqwalreceiver.so")
 programs+=("$modules"/{dict_snowball,pg_stat_statements,citext}.so "$prefix"/bin/{postgres,psql})
 programs+=("$prefix"/bin/{initdb,createdb,pgbench})
-programs+=("$prefix"/bin/pg_{controldata,ctl,dump,dumpall,isready,restore})
+programs+=("$prefix"/bin/pg_{basebackup,controldata,ctl,dump,dumpall,isready,restore,rewind})
 mapfile -t libraries < <(ldd "${programs[@]}" 2>/dev/null | grep -o '/[^ ]* (' | tr -d ' (' |
     xargs realpath --no-symlinks | sort -u)
 cp -rL --parents "${programs[@]}" "${libraries[@]}" "$share" /usr/share/zoneinfo/UTC .

@@ -10,6 +10,7 @@ use jaco_core::manifest::is_same_path;
 use jaco_core::notice::Notice;
 use jaco_core::status::verdict::ConditionKind;
 use jaco_core::time::{Timestamp, format_duration};
+use jaco_core::volumes::view::sync_pair::SyncRow;
 use jaco_core::volumes::view::volume_copies::{CopyRow, CopyStatus, TransferRow};
 use jaco_core::volumes::view::wal_archive::WalRow;
 use tokio::time::Instant;
@@ -106,6 +107,7 @@ pub(super) fn render(rows: &[CopyRow]) -> String {
             row.standby_node.as_ref().zip(row.standby_at),
             row.standby_seconds,
         ) {
+            _ if let Some(sync) = &row.sync => sync_standby(sync),
             (Some((node, at)), _) => format!("{node}, {}", ago(at)),
             (None, Some(_)) => "not yet".to_owned(),
             (None, None) => "none".to_owned(),
@@ -126,6 +128,19 @@ pub(super) fn render(rows: &[CopyRow]) -> String {
         &["VOLUME", "NODE", "BACKUP", "TESTED", "STANDBY", "NOTES"],
         rows,
     )
+}
+
+fn sync_standby(sync: &SyncRow) -> String {
+    let Some(node) = &sync.node else {
+        return "not yet".to_owned();
+    };
+
+    match sync.lag_bytes {
+        _ if sync.is_taking_over => format!("{node}, taking over"),
+        _ if sync.is_synchronous => format!("{node}, synchronous"),
+        Some(lag) => format!("{node}, {} MiB behind", lag >> 20),
+        None => format!("{node}, not in sync"),
+    }
 }
 
 fn notes(row: &CopyRow) -> Vec<String> {
@@ -165,6 +180,7 @@ fn progress(transfer: &TransferRow) -> String {
     let stage = match (&transfer.error, transfer.stage) {
         (Some(error), _) => return format!("{} is failing: {error}", transfer.kind.as_str()),
         (None, _) if let Some(work) = &transfer.awaits => &format!("waiting for {work} to end"),
+        (None, TransferStage::Replicating) => "switching over to a standby",
         (None, TransferStage::Sending) if transfer.kind == TransferKind::Restore => {
             "scrubbing the backup"
         }
@@ -423,6 +439,16 @@ pub(super) async fn promote(
         .volumes
         .iter()
         .find(|row| row.volume == request.volume);
+    if let Some(sync) = row.and_then(|row| row.sync.as_ref())
+        && let Some(at) = sync.complete_at
+    {
+        let consequence = format!(
+            "The standby is not synchronous, and may lack the commits since {at} ({} ago). Make \
+             sure that the primary's host is off.",
+            age(at)
+        );
+        require_consent(context, &consequence, yes)?;
+    }
     if let Some((node, at)) = row.and_then(|row| row.node.as_ref().zip(row.standby_at)) {
         let mut consequence = format!(
             "The standby copy is {} old. Make sure that {node} is off: if it is only cut off, its \

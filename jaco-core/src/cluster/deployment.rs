@@ -21,6 +21,7 @@ pub use super::replica::{
 pub use super::revision_cause::RevisionCause;
 use super::rollout::Rollout;
 use super::rows::rows;
+use super::sync_pair::SyncPair;
 use super::update::UpdateRecord;
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
@@ -111,6 +112,9 @@ pub struct Deployment {
     /// The containers that `jaco stop` or `jaco restart` keeps for the next replicas.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub kept_containers: OrdMap<ReplicaId, KeptContainer>,
+    /// The synchronous standbys of its databases, by the Docker name of their volume.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub sync_pairs: OrdMap<String, SyncPair>,
 }
 
 /// A container that stays on its node when its replica stops.
@@ -170,7 +174,7 @@ rows!(Deployment {
         failed_runs,
         old_writers
     ],
-    tables: [one_offs, kept_containers],
+    tables: [one_offs, kept_containers, sync_pairs],
     nested: [revisions, replicas],
 });
 
@@ -222,7 +226,7 @@ impl Deployment {
     /// existing replicas, and those that a failed rollout would return to.
     pub(crate) fn active_revisions(&self) -> impl Iterator<Item = &Arc<Revision>> {
         let mut numbers = BTreeSet::from([self.current]);
-        numbers.extend(self.replicas.values().map(|replica| replica.revision));
+        numbers.extend(self.replicas_and_standbys().map(|replica| replica.revision));
         let moving = self.rollouts.values().filter(|rollout| rollout.is_moving());
         numbers.extend(moving.map(|rollout| rollout.from));
         numbers
@@ -303,6 +307,18 @@ impl Deployment {
     pub fn has_log_of(&self, service: &ServiceName, replica: &Replica) -> bool {
         let is_run = || self.runs_of(service).any(|run| run.replica == replica.id);
         replica.service == *service || is_run()
+    }
+
+    /// Returns the containers of the synchronous standbys.
+    pub fn standbys(&self) -> impl Iterator<Item = &Arc<Replica>> {
+        self.sync_pairs
+            .values()
+            .filter_map(|pair| pair.replica.as_ref())
+    }
+
+    /// Returns all that has a node, addresses and a revision.
+    pub fn replicas_and_standbys(&self) -> impl Iterator<Item = &Arc<Replica>> {
+        self.replicas.values().chain(self.standbys())
     }
 
     /// Returns the replicas of a service.

@@ -45,7 +45,7 @@ pub fn check(state: &ClusterState) -> Vec<BrokenInvariant> {
     for deployment in state.deployments.values() {
         check_revisions(deployment, &mut found);
     }
-    for replica in state.replicas() {
+    for replica in state.replicas_and_standbys() {
         check_replica(state, replica, &mut found);
     }
 
@@ -71,7 +71,10 @@ fn check_members(state: &ClusterState, found: &mut Vec<BrokenInvariant>) {
 }
 
 fn check_subnets(state: &ClusterState, found: &mut Vec<BrokenInvariant>) {
-    let replicas: BTreeSet<&ReplicaId> = state.replicas().map(|replica| &replica.id).collect();
+    let replicas: BTreeSet<&ReplicaId> = state
+        .replicas_and_standbys()
+        .map(|replica| &replica.id)
+        .collect();
     let mut bases = BTreeSet::new();
 
     for (scope, subnet) in &state.subnets {
@@ -114,7 +117,11 @@ fn check_volumes(state: &ClusterState, found: &mut Vec<BrokenInvariant>) {
 fn check_revisions(deployment: &Deployment, found: &mut Vec<BrokenInvariant>) {
     let mut used = BTreeSet::from([deployment.current]);
     used.extend(deployment.ran_whole);
-    used.extend(deployment.replicas.values().map(|replica| replica.revision));
+    used.extend(
+        deployment
+            .replicas_and_standbys()
+            .map(|replica| replica.revision),
+    );
     used.extend(deployment.one_offs.values().map(|run| run.revision));
 
     let missing = used

@@ -73,6 +73,7 @@ pub mod sources;
 pub mod state;
 mod step;
 pub(crate) mod store_record;
+pub mod sync_pair;
 pub mod token;
 pub mod traffic;
 pub(crate) mod update;

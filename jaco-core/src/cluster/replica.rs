@@ -46,6 +46,9 @@ pub struct Replica {
     /// The node that this replica was relocated from because it failed only there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fled_from: Option<NodeName>,
+    /// True if its container was created as a standby, whose command must not run on a primary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub began_as_standby: bool,
     /// Its recent resource usage, averaged like that of its node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Resources>,
@@ -68,8 +71,26 @@ pub struct Replica {
 
 rows!(Replica {
     values: [
-        id, deployment, service, number, node, revision, spec_hash, generation, addresses,
-        reserved, phase, move_to, fled_from, usage, skips, placed_at, restarts, crashes, observed,
+        id,
+        deployment,
+        service,
+        number,
+        node,
+        revision,
+        spec_hash,
+        generation,
+        addresses,
+        reserved,
+        phase,
+        move_to,
+        fled_from,
+        began_as_standby,
+        usage,
+        skips,
+        placed_at,
+        restarts,
+        crashes,
+        observed,
         seen_at
     ],
 });
@@ -311,6 +332,39 @@ impl Skip {
 }
 
 impl Replica {
+    /// Creates the first generation of a replica, which has no address yet.
+    pub(crate) fn placed(
+        (id, number): (ReplicaId, u64),
+        (deployment, revision): (&DeploymentName, u64),
+        (service, spec): (&ServiceName, &ServiceSpec),
+        node: &NodeName,
+        now: Timestamp,
+    ) -> Self {
+        Self {
+            id,
+            deployment: deployment.clone(),
+            service: service.clone(),
+            number,
+            node: node.clone(),
+            revision,
+            spec_hash: spec.spec_hash.clone(),
+            generation: 1,
+            addresses: BTreeMap::new(),
+            reserved: spec.reservations,
+            phase: Phase::Active,
+            move_to: None,
+            fled_from: None,
+            began_as_standby: false,
+            usage: None,
+            skips: BTreeMap::new(),
+            placed_at: now,
+            restarts: Restarts::default(),
+            crashes: Vec::new(),
+            observed: Observation::default(),
+            seen_at: now,
+        }
+    }
+
     /// Returns the state used for display and routing. Reports about older generations are ignored.
     pub fn state(&self) -> ReplicaState {
         match self.phase {

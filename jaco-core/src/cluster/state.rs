@@ -311,6 +311,12 @@ impl ClusterState {
             .flat_map(|deployment| deployment.replicas.values())
     }
 
+    /// Returns those replicas, and the containers of the synchronous standbys.
+    pub fn replicas_and_standbys(&self) -> impl Iterator<Item = &Arc<Replica>> {
+        let deployments = self.deployments.values();
+        deployments.flat_map(|deployment| deployment.replicas_and_standbys())
+    }
+
     /// Finds a replica by id in any deployment.
     ///
     /// # Errors

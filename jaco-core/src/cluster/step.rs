@@ -52,6 +52,11 @@ pub enum Step {
         deployment: DeploymentName,
         replica: ReplicaId,
     },
+    /// Replace the outdated primary on a volume with a standby of the current revision.
+    SwitchOver {
+        deployment: DeploymentName,
+        volume: String,
+    },
     /// Replace a failed replica's container in place.
     Restart {
         deployment: DeploymentName,
@@ -112,6 +117,7 @@ impl Step {
             | Self::Relocate { deployment, .. }
             | Self::Drain { deployment, .. }
             | Self::Stop { deployment, .. }
+            | Self::SwitchOver { deployment, .. }
             | Self::Restart { deployment, .. }
             | Self::Forget { deployment, .. }
             | Self::EndRollout { deployment, .. }

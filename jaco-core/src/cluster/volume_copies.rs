@@ -15,6 +15,7 @@ use super::copy_delays::{CopyDelay, CopyPurpose};
 use super::migrations::MigrationMarks;
 use super::restore_options::RestoreOptions;
 use super::rows::rows;
+use super::sync_pair::SyncEvent;
 use super::wal_archive::{WalArchive, WalBase, WalEvent, WalReplay};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName};
@@ -201,6 +202,8 @@ pub enum TransferKind {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum TransferStage {
+    /// A synchronous standby gets ready to take over. The transfer has no other stage.
+    Replicating,
     /// `from` copies the volumes while they are in use, or scrubs the backups of `origin`.
     Sending,
     /// `to` loads that copy.
@@ -288,6 +291,12 @@ pub enum CopyEvent {
     StandbyEnded { volume: String },
     /// The archive of a volume's write-ahead log has changed.
     Wal { volume: String, event: WalEvent },
+    /// An attempt to keep a synchronous standby has progressed or failed.
+    Sync {
+        volume: String,
+        attempt: u64,
+        event: SyncEvent,
+    },
 }
 
 impl VolumeCopies {
@@ -455,6 +464,7 @@ impl Transfer {
     /// Returns the node that carries out the current stage.
     pub fn actor(&self) -> Option<&NodeName> {
         match self.stage {
+            TransferStage::Replicating => None,
             TransferStage::Sending | TransferStage::Stopping => self.from.as_ref(),
             TransferStage::Loading | TransferStage::Finishing => Some(&self.to),
         }

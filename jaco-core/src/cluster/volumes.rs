@@ -14,7 +14,8 @@
 //!
 //! 1. Only a `Planned` instance is created empty, and none returns to that state.
 //! 2. A container starts only on instances of its own node that are neither lost nor replaced.
-//! 3. A volume changes its node only when a transfer completes, which retires the old instance.
+//! 3. A volume changes its node only when a transfer completes or a synchronous standby takes
+//!    over, which retires the old instance.
 //! 4. A loss ends when the same data returns, or by a choice: a restore, a promotion, an adoption
 //!    or a removal. An unreachable node is no loss.
 //! 5. Data that a copy has replaced is set aside, and only a command removes it. The records
@@ -82,6 +83,8 @@ pub enum InstanceState {
     Moved,
     /// A copy on another node has replaced it, and it may have newer data.
     SetAside,
+    /// A standby keeps a copy of a PostgreSQL in it. A takeover makes it `Ready`.
+    Standby,
 }
 
 /// The way in which an instance was lost.
@@ -119,7 +122,7 @@ impl InstanceState {
     pub fn is_held(self) -> bool {
         !matches!(
             self,
-            Self::Lost(VolumeLoss::NodeRemoved) | Self::Moved | Self::SetAside
+            Self::Lost(VolumeLoss::NodeRemoved) | Self::Moved | Self::SetAside | Self::Standby
         )
     }
 

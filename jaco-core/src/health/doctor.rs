@@ -328,7 +328,7 @@ fn votes(state: &ClusterState, consensus: &ConsensusStatus) -> Option<Problem> {
         let leased = crate::volumes::view::volume_copies::leased(state);
         if !leased.is_empty() {
             problem += &format!(
-                ", and the containers on {} are killed when their lease expires (`promote_after`)",
+                ", and the containers on {} are killed when their lease expires",
                 leased.join(", ")
             );
         }

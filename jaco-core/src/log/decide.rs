@@ -59,8 +59,8 @@ use crate::manifest::spec::DeploymentSpec;
 use crate::members::decide::{imports, keys, membership, node_findings};
 use crate::network::decide::networks;
 use crate::volumes::decide::{
-    compose_origin, hooks, host_data, losses, migrations, mounts, names, records, update_data,
-    volume_copies, volumes,
+    compose_origin, hooks, host_data, losses, migrations, mounts, names, records, sync_pairs,
+    sync_reports, update_data, volume_copies, volumes,
 };
 
 /// Changes the state as a proposal asks. A rejected or repeated one changes nothing.
@@ -93,6 +93,7 @@ pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
     releases::record_served(&mut next, &caller.rights);
     rules::check(&next, &caller, command)?;
     let outcome = run(&mut next, &caller, command)?;
+    sync_pairs::update(&mut next);
     move_holds::update(&mut next);
 
     events::record_command(&mut next, &caller.identity, command);
@@ -450,6 +451,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
             continue;
         };
         let Some(replica) = deployment.replicas.get(&seen.replica) else {
+            sync_reports::observe(state, node, seen);
             continue;
         };
         let is_late = seen.observation.generation < replica.observed.generation;

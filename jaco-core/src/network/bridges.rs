@@ -78,7 +78,7 @@ pub(crate) fn hosted(state: &ClusterState, node: &NodeName) -> BTreeSet<Scope> {
 
     let mut hosted = BTreeSet::new();
     for replica in state
-        .replicas()
+        .replicas_and_standbys()
         .chain(kept)
         .filter(|replica| replica.node == *node)
     {

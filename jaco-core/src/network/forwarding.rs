@@ -105,7 +105,9 @@ pub fn kept_routes(state: &ClusterState, node: &NodeName) -> BTreeSet<Ipv4Addr> 
     let subnets = hosted.iter().filter_map(|scope| state.subnets.get(scope));
     let kept = subnets.flat_map(|subnet| subnet.kept());
 
-    let local = state.replicas().filter(|replica| replica.node == *node);
+    let local = state
+        .replicas_and_standbys()
+        .filter(|replica| replica.node == *node);
     let waiting = local.filter(|replica| is_held_up(replica));
     let unused = waiting.flat_map(|replica| replica.addresses.values().copied());
 
@@ -143,6 +145,16 @@ fn services(
                 service.is_rolling_out = deployment.is_rolling_out(&replica.service);
                 service.add(state, replica, *address);
             }
+        }
+
+        // A standby is read-only, and may have an address that clients still know.
+        for standby in deployment.standbys() {
+            let key = (deployment.name.clone(), standby.service.clone());
+            services
+                .entry(key)
+                .or_default()
+                .vacant
+                .extend(standby.addresses.get(&scope.network));
         }
     }
 

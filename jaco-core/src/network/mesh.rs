@@ -103,7 +103,10 @@ pub fn desired(
     let me = state.nodes.get(node)?;
     let pools = pools(state)?;
     let mut behind: BTreeMap<&NodeName, BTreeSet<Ipv4Addr>> = BTreeMap::new();
-    for replica in state.replicas().filter(|replica| replica.node != *node) {
+    for replica in state
+        .replicas_and_standbys()
+        .filter(|replica| replica.node != *node)
+    {
         let addresses = behind.entry(&replica.node).or_default();
         addresses.extend(replica.addresses.values());
     }

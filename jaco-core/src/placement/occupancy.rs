@@ -100,7 +100,7 @@ impl Occupancy {
             entrances: Vec::new(),
             placed: Vec::new(),
         };
-        for replica in state.replicas() {
+        for replica in state.replicas_and_standbys() {
             occupancy.add(replica);
         }
         occupancy
@@ -112,6 +112,13 @@ impl Occupancy {
         before: Option<&Deployment>,
         after: Option<&Deployment>,
     ) {
+        for standby in before.into_iter().flat_map(Deployment::standbys) {
+            self.subtract(standby);
+        }
+        for standby in after.into_iter().flat_map(Deployment::standbys) {
+            self.add(standby);
+        }
+
         let none = OrdMap::new();
         let replicas = |of: Option<&Deployment>| of.map_or(&none, |it| &it.replicas).clone();
         for item in replicas(before).diff(&replicas(after)) {
@@ -216,6 +223,7 @@ impl Occupancy {
                 InstanceState::Lost(MissingPerNode),
                 InstanceState::Moved,
                 InstanceState::SetAside,
+                InstanceState::Standby,
             ] {
                 let nodes = volume.nodes_in(unusable);
                 self.unusable

@@ -11,6 +11,7 @@ use crate::cluster::node::{Node, NodeStatus};
 use crate::cluster::queries::lost_volumes::is_missing;
 use crate::cluster::queries::unprotected::{DataPlace, LocalData, local_data};
 use crate::cluster::queries::volume_users::mounts_volume;
+use crate::cluster::sync_pair::SyncPair;
 use crate::cluster::volume_copies::CopyRecord;
 use crate::cluster::volumes::{InstanceState, Volume, VolumeLoss};
 use crate::id::{NodeName, ServiceName};
@@ -71,6 +72,7 @@ impl<'a> VolumeGroup<'a> {
             group.volumes.keys().any(|key| {
                 state.backup_policy(spec, key).is_some()
                     || state.standby_interval(spec, key).is_some()
+                    || spec.is_synchronous(key)
             })
         });
         groups
@@ -162,6 +164,15 @@ impl<'a> VolumeGroup<'a> {
     pub(crate) fn is_ready_on(&self, state: &ClusterState, node: &NodeName) -> bool {
         self.names()
             .all(|name| state.instance(&self.spec.name, name, node) == Some(InstanceState::Ready))
+    }
+
+    /// Returns the pair of a group that is the volume of a PostgreSQL with `standby: sync`.
+    pub(crate) fn sync_pair<'s>(&self, state: &'s ClusterState) -> Option<&'s SyncPair> {
+        let pairs = &state.deployments.get(&self.spec.name)?.sync_pairs;
+
+        self.names()
+            .find_map(|name| pairs.get(name))
+            .filter(|_| self.volumes.len() == 1)
     }
 
     /// Returns true if a transfer includes one of the volumes.

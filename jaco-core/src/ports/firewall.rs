@@ -35,6 +35,12 @@ pub trait Firewall: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Makes the clients of these addresses send a packet on each connection, and routes that as a
+    /// new flow. Its receiver resets the connection, on which a client could wait for hours.
+    async fn reset_connections(&self, _receivers: &BTreeSet<Ipv4Addr>) -> Result<(), HostError> {
+        Ok(())
+    }
+
     /// Forwards exactly these published ports in the kernel, once the host's own firewall
     /// has admitted a flow. Assigns the stand-in address, and forgets misdirected flows.
     async fn forward_ports(&self, _forwards: Option<&PortForwards>) -> Result<(), HostError> {

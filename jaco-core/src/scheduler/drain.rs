@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use super::ties;
 use crate::cluster::command::Step;
-use crate::cluster::deployment::Replica;
+use crate::cluster::deployment::{Deployment, Replica};
 use crate::cluster::queries::kept_data;
 use crate::cluster::state::ClusterState;
+use crate::cluster::sync_pair::SyncPhase;
 use crate::id::NodeName;
 use crate::manifest::spec::ServiceSpec;
 use crate::time::Timestamp;
@@ -27,12 +28,23 @@ pub fn remaining<'a>(
             let keeps_data = |service: &ServiceSpec| {
                 kept_data::keeps_data(state, &deployment.name, service)
                     && !ties::may_leave(state, deployment, service, replica)
+                    && !has_successor(state, deployment, replica)
             };
             let stays = |service: &ServiceSpec| replica.is_done(service) || keeps_data(service);
             let stays = replica.has_ended() || service.is_some_and(stays);
             replica.node == *node && !stays
         };
         deployment.replicas.values().filter(movable)
+    })
+}
+
+/// Returns true if a standby on a node that is not draining is about to take over.
+fn has_successor(state: &ClusterState, deployment: &Deployment, replica: &Replica) -> bool {
+    deployment.pair_of(replica).is_some_and(|(_, pair)| {
+        let standby = pair.standby.as_ref();
+
+        pair.phase > SyncPhase::Ending
+            && standby.is_some_and(|standby| !state.is_draining(&standby.node))
     })
 }
 

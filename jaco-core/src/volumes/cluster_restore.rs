@@ -159,7 +159,9 @@ fn require_dispensable(deployment: &Deployment, keys: &[&str]) -> Result<(), Err
     let mut needed = keys.to_vec();
     needed.retain(|key| {
         let policy = deployment.spec().policy(key);
-        policy.is_none_or(|policy| policy.backup.is_some() || policy.standby.is_some())
+        policy.is_none_or(|policy| {
+            policy.backup.is_some() || policy.standby.is_some() || policy.is_synchronous
+        })
     });
     if needed.is_empty() {
         return Ok(());

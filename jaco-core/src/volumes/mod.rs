@@ -11,6 +11,7 @@
 //! | `transfers`, `restores` | plans for moves, promotions and restores |
 //! | `cluster_restore` | the data that each deployment gets after the loss of all nodes |
 //! | `standby`, `failover` | where a standby copy is kept, and when it takes over |
+//! | `sync_pair` | the synchronous standby of a PostgreSQL |
 //! | `backups`, `snapshots`, `store` | the snapshots to keep and to restore, and their store |
 //! | `wal_archive` | the write-ahead log of PostgreSQL, and recovery to any time |
 //! | `decide/instances` | every change of an instance; `cluster::volumes` has the model |
@@ -21,9 +22,9 @@
 //!
 //! # Invariants
 //!
-//! A volume changes its node only in the log entry that completes a transfer. That entry also
-//! removes the replicas that use it on every other node. A volume that may have newer data is never
-//! marked for removal: after a promotion or a restore elsewhere, it is set aside.
+//! A volume changes its node only in the log entry that completes a transfer or a takeover. That
+//! entry also removes the replicas that use it on every other node. A volume that may have newer
+//! data is never marked for removal: after a promotion or a restore elsewhere, it is set aside.
 //! `tests/volumes/transfers_props.rs` checks these rules.
 //!
 //! # Example: moving a volume
@@ -61,11 +62,14 @@ pub(crate) mod rules;
 pub mod snapshots;
 pub mod standby;
 pub mod store;
+pub mod sync_pair;
 pub mod tasks;
 pub mod transfers;
 pub mod undo;
 pub mod view;
 pub mod wal_archive;
+
+pub use decide::sync_pairs::overdue_pair;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -120,6 +124,13 @@ pub fn find<'a>(
             && wanted.node.as_ref().is_none_or(|node| row.node == *node)
     };
     let mut found: Vec<&VolumeRow> = of_deployment.clone().filter(matches).collect();
+
+    if wanted.node.is_none() {
+        found.retain(|row| {
+            state.instance(&row.deployment, &row.engine_name, &row.node)
+                != Some(InstanceState::Standby)
+        });
+    }
 
     // A scale-down can leave unused volumes of the same name on other nodes.
     if found.iter().any(|row| !row.used_by.is_empty()) {

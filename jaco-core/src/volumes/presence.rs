@@ -209,7 +209,7 @@ impl VolumeLedger {
             let record = record.filter(|_| {
                 !matches!(
                     instance,
-                    Some(InstanceState::SetAside | InstanceState::Moved)
+                    Some(InstanceState::SetAside | InstanceState::Moved | InstanceState::Standby)
                 )
             })?;
             let is_newer = match &record.arrival {

@@ -424,17 +424,14 @@ pub fn newer_standby(
 ///
 /// `validation_failed` if the volume is lost, and the archive would displace its standby copy.
 pub fn check_import(state: &ClusterState, (name, volume): &OwnedVolume) -> Result<(), Error> {
-    let record = state.volume_copies.record(name, volume);
-
-    if let Some(copy) = record.and_then(|record| record.standby.as_ref())
+    if let Some(copied_at) = state.standby_data_at(name, volume)
         && let Some(deployment) = state.deployments.get(name)
         && lost_volumes::all(state, deployment).any(|(lost, _)| lost == volume)
     {
         let target = format!("{name}/{}", display_key(deployment.spec(), volume));
         return Err(refused(format!(
-            "the standby copy of {} would be lost; continue from it with {promote}, or delete it \
-             with {remove}",
-            copy.snapshot.at,
+            "the standby copy of {copied_at} would be lost; continue from it with {promote}, or \
+             delete it with {remove}",
             promote = Suggestion::new("jaco volume promote").arg(&target),
             remove = Suggestion::new("jaco volume remove").arg(&target)
         )));

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::OwnedVolume;
 use super::transfers::takeover;
+use super::{OwnedVolume, sync_pair};
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Observation;
 use crate::cluster::node::{Node, NodeCondition};
@@ -109,8 +109,12 @@ impl VolumeGroup<'_> {
         if let Some(node) = current.filter(|node| stays(node)) {
             return Ok(&node.name);
         }
+        self.next_node(state)
+    }
 
-        // The next node by name: the choice spreads copies, and does not change with the load.
+    /// Returns the next suitable node by name, or the reason why there is none. That choice spreads
+    /// copies, and does not change with the load.
+    pub(super) fn next_node<'s>(&self, state: &'s ClusterState) -> Result<&'s NodeName, String> {
         let holder = self.holder(state);
         let suited = state
             .nodes
@@ -139,6 +143,11 @@ impl VolumeGroup<'_> {
 pub fn owned_leases(state: &ClusterState, node: &NodeName) -> BTreeMap<OwnedVolume, Duration> {
     let mut leases = BTreeMap::new();
     for deployment in state.deployments.values() {
+        for (volume, pair) in &deployment.sync_pairs {
+            let id = (deployment.name.clone(), volume.clone());
+            leases.extend(sync_pair::lease(pair, node).map(|lease| (id, lease)));
+        }
+
         for group in VolumeGroup::protected(state, deployment) {
             let Some(after) = group.promote_after() else {
                 continue;
@@ -180,7 +189,7 @@ pub fn is_relied_on(state: &ClusterState, (deployment, volume): &OwnedVolume) ->
 pub fn explain_expiry(observation: &mut Observation) {
     if let Some(cause) = &mut observation.cause {
         "the container was killed because its node had lost contact with the cluster, and the \
-         lease of its volume expired (`promote_after`)"
+         lease of its volume expired"
             .clone_into(&mut cause.message);
     }
 }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Wanted, declared};
 use crate::cluster::ClusterState;
-use crate::cluster::node::NodeCondition;
+use crate::cluster::node::{NodeCondition, NodeStatus};
 use crate::cluster::queries::lost_volumes;
 use crate::cluster::restore_options::RestoreOptions;
+use crate::cluster::sync_pair::SyncPair;
 use crate::cluster::volume_copies::{
     CopyStep, Transfer, TransferKind, TransferStage, VolumeSnapshot,
 };
@@ -177,16 +178,46 @@ pub fn plan_move(state: &ClusterState, wanted: &Wanted) -> Result<CopyStep, Erro
         )));
     }
 
-    let to = target(state, &group, wanted.node.as_ref())?;
+    let standby = group
+        .sync_pair(state)
+        .and_then(|pair| Some(&pair.standby.as_ref()?.node));
+    let is_running = group.users(state).iter().any(|user| user.is_serving());
+    let to = match standby.filter(|node| wanted.node.as_ref().is_none_or(|wanted| wanted == *node))
+    {
+        Some(node) if is_running && state.node(node)?.status() == NodeStatus::Ready => node.clone(),
+        Some(node) if wanted.node.is_some() => {
+            return Err(refused(format!(
+                "{node} has the standby, which takes over only from a running database, and on a \
+                 node that is ready"
+            )));
+        }
+        _ => target(state, &group, wanted.node.as_ref())?,
+    };
+
     Ok(begin(Transfer {
         from: Some(from.clone()),
-        stage: TransferStage::Sending,
+        stage: if standby.is_some() && is_running {
+            TransferStage::Replicating
+        } else {
+            TransferStage::Sending
+        },
         ..transfer(&group, TransferKind::Move, to)
     }))
 }
 
 /// Returns the transfer that would promote a group's standby copy.
 pub(crate) fn promotion(state: &ClusterState, group: &VolumeGroup<'_>) -> Result<Transfer, Error> {
+    if let Some(node) = group.sync_pair(state).and_then(SyncPair::usable_standby) {
+        return Ok(Transfer {
+            from: group.holder(state).cloned(),
+            stage: TransferStage::Replicating,
+            data_at: group
+                .names()
+                .find_map(|name| state.standby_data_at(&group.spec.name, name)),
+            ..transfer(group, TransferKind::Promotion, node.clone())
+        });
+    }
+
     let none = || refused("the volume has no standby copy; restore a backup instead");
     let copies = group.standby_copies(state).ok_or_else(none)?;
     let first = *copies.first().ok_or_else(none)?;

@@ -21,6 +21,8 @@ mod restores;
 mod scale_downs;
 mod shared_volumes;
 mod sharing_refusals;
+mod sync_pairs;
+mod sync_simulation;
 mod transfers_props;
 mod undo;
 mod unnamed;

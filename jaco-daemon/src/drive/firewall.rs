@@ -1,7 +1,8 @@
 //! Firewall driver: keeps the nftables table in sync with the state and reports the isolation
 //! status.
 
-use std::net::SocketAddrV4;
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use jaco_core::node::health::intervals::{
 };
 use jaco_core::ports::{Firewall, HostError};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::resync::Resync;
 use crate::member::LocalMember;
@@ -27,6 +29,11 @@ use crate::supervisor::{LoopSpec, Reads, Reconciler};
 
 /// Time that the previous run's table stays in place while no leader is known.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time for which the connections to a former primary are reset, and the interval. The rules
+/// for published ports may change a little later.
+const RESET_TIME: Duration = Duration::from_secs(2);
+const RESET_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct FirewallLoop {
     pub(super) member: LocalMember,
@@ -48,6 +55,8 @@ pub(super) struct FirewallLoop {
     pub(super) redirected: Option<Vec<AddressForward>>,
     /// True if that attempt has failed.
     pub(super) has_stale_flows: bool,
+    /// The addresses of former primaries, and the time at which they last changed.
+    pub(super) resets: Option<(BTreeSet<Ipv4Addr>, Instant)>,
 }
 
 #[async_trait]
@@ -114,6 +123,9 @@ impl Reconciler for FirewallLoop {
 
         self.signals.isolated_at.send_replace(Some(state.index));
         self.forget_misdirected_flows(state).await;
+        if self.reset_connections(state).await {
+            return Ok(RESET_INTERVAL);
+        }
 
         // Ports opened for an unknown leader must close soon after a leader is known, even if the
         // state does not change.
@@ -162,6 +174,19 @@ impl FirewallLoop {
             tracing::warn!(subsystem = "firewall", %error, "failed to forget old flows");
         }
         self.redirected = Some(forwards);
+    }
+
+    /// Ends the connections to former primaries. Returns true if that must be repeated.
+    async fn reset_connections(&mut self, state: &ClusterState) -> bool {
+        let former = state.former_primaries();
+        self.resets.take_if(|(known, _)| *known != former);
+
+        let (former, since) = self.resets.get_or_insert_with(|| (former, Instant::now()));
+        let is_due = !former.is_empty() && since.elapsed() < RESET_TIME;
+        if is_due && let Err(error) = self.firewall.reset_connections(former).await {
+            tracing::warn!(subsystem = "firewall", %error, "failed to reset connections");
+        }
+        is_due
     }
 
     /// Loads the last known table with the control plane open. The current leader may have joined

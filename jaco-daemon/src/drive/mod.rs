@@ -69,6 +69,7 @@ mod runtime;
 mod saved_states;
 mod scheduler;
 mod sources;
+mod sync_pairs;
 mod usage;
 mod usage_history;
 mod volume_copies;
@@ -121,7 +122,7 @@ pub(crate) fn start(
     start_container_loops(supervisor, node, storage);
     start_reporting_loops(supervisor, node, storage);
     start_storage_loops(supervisor, storage);
-    start_copy_loops(supervisor, node, storage);
+    start_copy_loops(supervisor, node, storage, ports);
     start_disaster_loops(supervisor, node, storage);
 
     if let Some(git) = ports.git.clone() {
@@ -330,6 +331,7 @@ fn start_container_loops(
             unnamed: Arc::clone(&node.unnamed),
             locks: Arc::clone(&node.locks),
             guard: Arc::clone(&node.ports.volumes.guard),
+            sealer: Arc::clone(&node.sealer),
         }),
         open_ports_probed_at: Instant::now(),
         reported_term: 0,
@@ -368,6 +370,7 @@ fn start_container_loops(
         is_suspect: true,
         redirected: None,
         has_stale_flows: false,
+        resets: Default::default(),
         redirects_dns: node.ports.network.dns.needs_redirect(),
         preview_entrances: node.signals.preview_entrances.subscribe(),
     };
@@ -507,7 +510,12 @@ fn start_storage_loops(supervisor: &Arc<Supervisor>, storage: &MemberStorage) {
     supervisor.spawn_loop(member, blob);
 }
 
-fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage: &MemberStorage) {
+fn start_copy_loops(
+    supervisor: &Arc<Supervisor>,
+    node: &NodeComponents,
+    storage: &MemberStorage,
+    ports: &DaemonPorts,
+) {
     let member = &node.member;
     let copier = volume_copies::Copier {
         member: member.clone(),
@@ -538,6 +546,18 @@ fn start_copy_loops(supervisor: &Arc<Supervisor>, node: &NodeComponents, storage
         unguarded_since: None,
     };
     supervisor.spawn_loop(member, lease);
+
+    let pair = sync_pairs::PairLoop {
+        services: Arc::new(sync_pairs::PairServices {
+            member: member.clone(),
+            node: Arc::clone(&node.api),
+            sealer: Arc::clone(&node.sealer),
+            ids: Arc::clone(&ports.ids),
+            locks: Arc::clone(&node.locks),
+        }),
+        agents: TaskSet::new(supervisor, "sync_pair"),
+    };
+    supervisor.spawn_loop(member, pair);
 }
 
 /// Starts the loops that prepare for the loss of nodes, and that report the loss of the majority.

@@ -83,6 +83,9 @@ pub(crate) fn check_sharing(
 fn mistake(name: &str, policy: &VolumePolicy, spec: &DeploymentSpec) -> Option<String> {
     let Some((key, volume)) = spec.volumes.iter().find(|(key, _)| is_same_path(key, name)) else {
         // The image may declare it.
+        if policy.is_synchronous && split_unnamed(name).is_some() {
+            return Some("`standby: sync` needs a volume with a name".to_owned());
+        }
         if split_unnamed(name).is_some_and(|(service, _)| spec.services.contains_key(service)) {
             return None;
         }
@@ -92,6 +95,9 @@ fn mistake(name: &str, policy: &VolumePolicy, spec: &DeploymentSpec) -> Option<S
             "no service mounts a volume {name:?}; the volumes are: {known}"
         ));
     };
+    if let Some(obstacle) = spec.sync_obstacle(key).filter(|_| policy.is_synchronous) {
+        return Some(format!("`standby: sync` cannot work: {obstacle}"));
+    }
     if policy
         .backup
         .as_ref()

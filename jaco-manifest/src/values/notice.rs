@@ -346,7 +346,7 @@ pub enum Notice {
     NotBuiltHere { service: String },
     #[display("{reason} until `jaco cluster recover`")]
     MajorityWouldBeLost { reason: String },
-    #[display("the containers on {volume} would be killed, because of `promote_after`")]
+    #[display("the containers on {volume} would be killed, because their lease would expire")]
     LeaseWouldExpire { volume: String },
     #[display("{replica} would get a new container on {node}")]
     ContainerWouldChange { replica: String, node: NodeName },

@@ -278,6 +278,26 @@ impl Host {
         Ok(())
     }
 
+    /// Disconnects the host, and kills its daemon, its containers and its engine.
+    pub fn power_off(&self) -> Result<()> {
+        self.link_down()?;
+        self.kill_daemon()?;
+
+        // This fails for a container that has just ended, and if there is none.
+        let containers = self.docker_text(&["ps", "--quiet"])?;
+        self.docker(&Vec::from_iter(
+            ["kill"].into_iter().chain(containers.lines()),
+        ))?;
+        self.kill_engine()
+    }
+
+    /// Undoes [`Self::power_off`].
+    pub fn power_on(&self) -> Result<()> {
+        self.link_up()?;
+        self.start_engine()?;
+        self.start_daemon()
+    }
+
     /// Disconnects the host: its link has no carrier until [`Self::link_up`].
     pub fn link_down(&self) -> Result<()> {
         self.set_link("down")

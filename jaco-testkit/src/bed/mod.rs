@@ -44,6 +44,7 @@ mod registry;
 mod slow_links;
 mod state;
 mod virtual_machine;
+mod volume_disk;
 mod watch;
 
 use std::env;
@@ -70,6 +71,7 @@ pub use process::memory_of;
 pub use registry::{Registry, USER};
 pub use state::State;
 pub use virtual_machine::VirtualMachine;
+pub use volume_disk::VolumeDisk;
 pub use watch::StatusWatch;
 
 use faults::Blocked;

@@ -23,6 +23,7 @@ mod soak_histories;
 mod soak_hostile_clients;
 mod soak_ingress;
 mod soak_rollout;
+mod standby;
 
 use std::path::PathBuf;
 
@@ -71,6 +72,8 @@ enum Action {
     Ports,
     /// The cost of PostgreSQL's archived log, and a restore to a time compared with pgBackRest.
     Postgres,
+    /// The failover of PostgreSQL compared with Patroni, and the cost of its synchronous standby.
+    Standby,
     /// A new version of a large image to three nodes, compared with a registry.
     Push,
     /// A rolling update of three replicas, compared with Docker Swarm.
@@ -128,6 +131,7 @@ fn main() -> Result<()> {
         Action::Parity => parity::main(),
         Action::Pause => pause::main(),
         Action::Postgres => postgres::main(),
+        Action::Standby => standby::main(),
         Action::Ports => ports::main(),
         Action::Push => push::main(),
         Action::Rollout => rollout::main(),

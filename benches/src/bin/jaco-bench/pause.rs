@@ -4,16 +4,14 @@
 //!
 //! A loop in the database's container writes the time every 10 ms. The longest gap is the pause.
 
-use std::fs::{self, File};
-use std::os::unix::fs::MetadataExt;
+use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_benches::Row;
 use jaco_benches::peer::{install, setting};
-use jaco_testkit::bed::{Bed, Host, poll_ok};
+use jaco_testkit::bed::{Bed, Host, VolumeDisk, poll_ok};
 use jaco_testkit::postgres::{DATA, pgbench, push_image, query};
 use jaco_testkit::project::Project;
 use serde_json::Value;
@@ -23,12 +21,8 @@ pub(crate) const PORT: u16 = 5432;
 pub(crate) const SCALE_PER_GIGABYTE: usize = 66;
 /// The default interval of a standby copy, and some time to take it.
 const DEFAULT_COPY_SECONDS: usize = 360;
-const DISK_BYTES: u64 = 20 << 30;
 const TIMEOUT: Duration = Duration::from_secs(900);
 const HEARTBEAT: &str = "while usleep 10000; do read now rest </proc/uptime; echo $$now; done";
-
-/// A file system on a loop device, which holds the volumes of a host.
-struct VolumeDisk(PathBuf);
 
 pub(crate) fn main() -> Result<()> {
     install(&["xfsprogs"])?;
@@ -63,10 +57,15 @@ fn measure(file_system: &str) -> Result<()> {
 
 /// Runs pgbench, and returns its transactions per second.
 pub(crate) fn rate(host: &Host, seconds: usize) -> Result<f64> {
-    query(host, PORT, "CHECKPOINT")?;
+    rate_on(host, PORT, seconds)
+}
+
+/// Does the same for the database on another port.
+pub(crate) fn rate_on(host: &Host, port: u16, seconds: usize) -> Result<f64> {
+    query(host, port, "CHECKPOINT")?;
     let report = pgbench(
         host,
-        PORT,
+        port,
         &["--client", "4", "--time", &seconds.to_string()],
     )?;
 
@@ -148,39 +147,4 @@ fn heartbeat_file(bed: &Bed) -> Result<PathBuf> {
         }
     }
     anyhow::bail!("the database's container does not run")
-}
-
-impl VolumeDisk {
-    fn mount(host: &Host, file_system: &str) -> Result<Self> {
-        let image = host.directory().join("volumes.img");
-        File::create(&image)?.set_len(DISK_BYTES)?;
-        run(Command::new(format!("mkfs.{file_system}"))
-            .arg("-q")
-            .arg(&image))?;
-
-        let disk = Self(host.directory().join("docker/volumes"));
-
-        // After a clean stop, the engine would mount its directory again, and hide this mount.
-        host.kill_engine()?;
-        run(Command::new("mount").arg("-oloop").arg(&image).arg(&disk.0))?;
-        host.start_engine()?;
-
-        let is_mounted = fs::metadata(&disk.0)?.dev() != fs::metadata(&image)?.dev();
-        ensure!(is_mounted, "the volumes are not on their own disk");
-        Ok(disk)
-    }
-}
-
-impl Drop for VolumeDisk {
-    fn drop(&mut self) {
-        drop(run(Command::new("umount").arg("--lazy").arg(&self.0)));
-    }
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    let output = command
-        .output()
-        .with_context(|| format!("run {command:?}"))?;
-    ensure!(output.status.success(), "{command:?}: {output:?}");
-    Ok(())
 }

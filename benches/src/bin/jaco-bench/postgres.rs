@@ -1,5 +1,6 @@
 //! `make bench NAME=postgres`: the rate of pgbench with and without the archived log, the age of
 //! the newest commit in the store, and a restore of 2 GB to a time, compared with pgBackRest.
+//! The rows of `standby` follow.
 //!
 //! Both tools get Debian's PostgreSQL 15, a backup and then the same number of transactions. Both
 //! compress with zstd, encrypt, and keep their files in a directory. The time ends when the
@@ -17,6 +18,7 @@ use jaco_core::time::Timestamp;
 use jaco_core::volumes::wal_archive::pieces::WalFiles;
 use jaco_testkit::bed::{Bed, Host, poll_ok};
 use jaco_testkit::postgres::{DATA, pgbench, query};
+use jaco_testkit::postgres_pair::push_official_image;
 use jaco_testkit::project::Project;
 
 use crate::pause::{PORT, SCALE_PER_GIGABYTE, apply, rate};
@@ -40,7 +42,7 @@ pub(crate) fn main() -> Result<()> {
     Row::new("restore_to_time", ours, "s")
         .with_peer("pgbackrest", peer)
         .print();
-    Ok(())
+    crate::standby::main()
 }
 
 /// Prints the rows without a peer, and returns the seconds of the restore.
@@ -60,14 +62,7 @@ fn measure_jaco(scale: &str) -> Result<f64> {
 
 fn deploy_database(bed: &Bed, project: &Project, scale: &str) -> Result<()> {
     let host = bed.host(1);
-    let image = bed.image("postgres:15");
-    let engine = host.environment().into_iter();
-    let built = Command::new(format!("{ROOT}/jaco-bin/tests/postgres/image.sh"))
-        .args(["15", &image])
-        .envs(engine.filter(|(name, _)| *name == "DOCKER_HOST"))
-        .output()?;
-    ensure!(built.status.success(), "cannot build the image: {built:?}");
-    host.docker_text(&["push", "--quiet", &image])?;
+    let image = push_official_image(bed, "15", "postgres:15")?;
 
     let compose = format!(
         "services:\n  db:\n    image: {image}\n    ports: ['{PORT}:{PORT}']\n    \

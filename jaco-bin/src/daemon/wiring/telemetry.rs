@@ -161,7 +161,7 @@ fn while_open<const LABELS: usize>(
 type CopyFigure = fn(&CopyRow) -> Option<u64>;
 
 fn add_volume_metrics(raft: &Arc<RaftConsensus>, metrics: &Arc<Metrics>) {
-    let gauges: [(_, _, CopyFigure); 6] = [
+    let gauges: [(_, _, CopyFigure); 8] = [
         (
             "jaco_volume_backup_timestamp_seconds",
             "Time of the newest backup of a volume",
@@ -181,6 +181,16 @@ fn add_volume_metrics(raft: &Arc<RaftConsensus>, metrics: &Arc<Metrics>) {
             "jaco_volume_standby_timestamp_seconds",
             "Time of the data in the standby copy of a volume",
             |row| Some(row.standby_at?.0 / 1_000),
+        ),
+        (
+            "jaco_volume_standby_synchronous",
+            "1 if the standby of a volume with `standby: sync` would take over, otherwise 0",
+            |row| Some(row.sync.as_ref()?.is_synchronous.into()),
+        ),
+        (
+            "jaco_volume_standby_lag_bytes",
+            "Write-ahead log that such a standby lacks, once it streams",
+            |row| row.sync.as_ref()?.lag_bytes,
         ),
         (
             "jaco_volume_wal_since_timestamp_seconds",

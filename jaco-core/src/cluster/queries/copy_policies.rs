@@ -6,8 +6,10 @@
 use std::time::Duration;
 
 use crate::cluster::ClusterState;
+use crate::id::DeploymentName;
 use crate::manifest::spec::DeploymentSpec;
 use crate::manifest::volume_policy::BackupPolicy;
+use crate::time::Timestamp;
 
 impl ClusterState {
     /// Returns the backups that a volume gets.
@@ -40,6 +42,31 @@ impl ClusterState {
         policy
             .standby
             .filter(|_| !policy.is_standby_implied || is_possible())
+    }
+
+    /// Returns the time of the data that a promotion of a volume's standby would continue from.
+    pub(crate) fn standby_data_at(
+        &self,
+        deployment: &DeploymentName,
+        volume: &str,
+    ) -> Option<Timestamp> {
+        let pair = self
+            .deployments
+            .get(deployment)
+            .and_then(|known| known.sync_pairs.get(volume));
+
+        match pair.filter(|pair| pair.usable_standby().is_some()) {
+            Some(pair) if pair.is_synchronous() => Some(self.clock),
+            Some(pair) => Some(pair.complete_at),
+            None => Some(
+                self.volume_copies
+                    .record(deployment, volume)?
+                    .standby
+                    .as_ref()?
+                    .snapshot
+                    .at,
+            ),
+        }
     }
 
     /// Returns true if a volume is backed up before an update that may change it.

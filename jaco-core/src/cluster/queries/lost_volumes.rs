@@ -111,7 +111,7 @@ pub(crate) fn describe(
     }
 
     let record = state.volume_copies.record(&deployment.name, volume);
-    let standby = record.and_then(|record| record.standby.as_ref());
+    let standby = state.standby_data_at(&deployment.name, volume);
     let backup = record.and_then(CopyRecord::restorable_at);
     let is_backed_up = backup.is_some() || state.backup_policy(spec, key).is_some();
 
@@ -129,8 +129,7 @@ pub(crate) fn describe(
         format!("volume {target} was lost with {node}")
     };
 
-    if let Some(copy) = standby {
-        let at = copy.snapshot.at;
+    if let Some(at) = standby {
         remedies.push(format!(
             "continue from the standby copy of {at} with {promote}",
             promote = Suggestion::new("jaco volume promote").arg(&target)
@@ -144,7 +143,7 @@ pub(crate) fn describe(
             backup.map(|at| format!(" from the backup of {at}"))
         };
         let from = from.filter(|_| standby.is_some()).unwrap_or_default();
-        let is_newer = standby.is_some_and(|copy| has_wal || backup > Some(copy.snapshot.at));
+        let is_newer = standby.is_some_and(|at| has_wal || backup > Some(at));
         let position = remedies.len() - usize::from(is_newer);
         remedies.insert(
             position,

@@ -38,6 +38,7 @@ pub(crate) mod service_names;
 pub mod sources;
 pub(crate) mod stranded;
 pub mod succession;
+pub mod sync_pairs;
 pub mod unprotected;
 pub mod update;
 pub mod volume_grants;

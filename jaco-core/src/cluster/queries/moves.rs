@@ -13,7 +13,11 @@ impl Transfer {
     /// wait for a run, which may be the cause of the damage.
     pub(crate) fn awaited_work<'a>(&self, state: &'a ClusterState) -> Option<&'a ReplicaId> {
         let is_move = self.kind == TransferKind::Move;
-        if self.stage != TransferStage::Loading || !(is_move || self.is_in_place()) {
+        let is_before_stop = matches!(
+            self.stage,
+            TransferStage::Replicating | TransferStage::Loading
+        );
+        if !is_before_stop || !(is_move || self.is_in_place()) {
             return None;
         }
         let deployment = state.deployments.get(&self.deployment)?;

@@ -129,6 +129,7 @@ fn without_store(state: &ClusterState, spec: &DeploymentSpec) -> Option<Unprotec
                     advice: advice.to_owned(),
                 });
             }
+            Some(_) if spec.is_synchronous(key) => {}
             Some(_) if state.standby_interval(spec, key).is_none() && !is_split(spec, key) => {
                 single.push(key.as_str());
             }

@@ -1,4 +1,5 @@
-//! Holds the requests of a deployment from the first stop of a move until its services answer.
+//! Holds the requests of a deployment from the first stop of a move or a switchover until its
+//! services answer.
 //!
 //! A route's own replicas do not show that. If nginx is in front of an application and a database,
 //! nginx runs throughout the move of the database, and returns errors.
@@ -16,16 +17,17 @@ use crate::time::Timestamp;
 /// Begins and ends the holds. Any command may have stopped a service, or ended its move.
 pub(crate) fn update(state: &mut ClusterState) {
     for (name, deployment) in &state.deployments.clone() {
-        let hold = if state.is_moving(name, TransferStage::Stopping) {
-            let hold = deployment.move_hold.clone();
-            hold.or_else(|| begin(deployment, state.clock))
-                .map(|hold| MoveHold {
-                    until: None,
-                    ..hold
-                })
-        } else {
-            after_move(deployment, state.clock)
-        };
+        let hold =
+            if state.is_moving(name, TransferStage::Stopping) || deployment.is_switching_over() {
+                let hold = deployment.move_hold.clone();
+                hold.or_else(|| begin(deployment, state.clock))
+                    .map(|hold| MoveHold {
+                        until: None,
+                        ..hold
+                    })
+            } else {
+                after_move(deployment, state.clock)
+            };
 
         if hold != deployment.move_hold {
             Arc::make_mut(&mut state.deployments[name]).move_hold = hold;

@@ -1,6 +1,6 @@
 //! Executes the scheduler's steps. Stale steps are ignored.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{deleted, kept_containers, one_offs, previews, usage};
@@ -8,7 +8,7 @@ use crate::access::decide::events::record;
 use crate::cluster::addresses::AddressKeeper;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome, Step};
-use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState, Restarts};
+use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
 use crate::cluster::state::ClusterState;
 use crate::deployments::rollouts::lifecycle as rollouts;
 use crate::deployments::way_back::reverts;
@@ -19,7 +19,7 @@ use crate::network::decide::addresses;
 use crate::volumes::decide::records::{
     change_replica, forget_replica, release_unused_subnets, update_node,
 };
-use crate::volumes::decide::{lineage, mounts};
+use crate::volumes::decide::{lineage, mounts, sync_pairs};
 
 /// Executes a plan, skipping deployments that have changed since it was made. Rejects a plan that
 /// is stale, a duplicate or from a previous leader; the current leader then plans again.
@@ -165,6 +165,9 @@ fn run(state: &mut ClusterState, step: &Step) {
             until,
             begins,
         } => one_offs::run_due(state, deployment, service, *until, *begins),
+        Step::SwitchOver { deployment, volume } => {
+            sync_pairs::request_switchover(state, deployment, volume);
+        }
         Step::Finish { deployment } => finish(state, deployment),
     }
 }
@@ -265,26 +268,16 @@ fn place(
     }
 
     let replica = Replica {
-        id: id.clone(),
-        deployment: name.clone(),
-        service: service.clone(),
-        number,
-        node: node.clone(),
-        revision,
-        spec_hash: wanted.spec_hash.clone(),
         generation,
         addresses,
-        reserved: wanted.reservations,
-        phase: Phase::Active,
-        move_to: None,
-        fled_from: None,
-        usage: None,
-        skips: BTreeMap::new(),
-        placed_at: state.clock,
-        restarts: Restarts::default(),
-        crashes: Vec::new(),
         observed,
-        seen_at: state.clock,
+        ..Replica::placed(
+            (id.clone(), number),
+            (name, revision),
+            (service, &wanted),
+            node,
+            state.clock,
+        )
     };
     lineage::inherit(state, &replica);
     Arc::make_mut(&mut deployment)

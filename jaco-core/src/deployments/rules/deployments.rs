@@ -113,6 +113,10 @@ fn check_copied_volumes(
         replicas,
         ..service.clone()
     };
+    if replicas > 1 && service.volume_keys().any(|key| spec.is_synchronous(key)) {
+        let message = format!("{name} has `standby: sync`, which needs a single replica");
+        return Err(Error::invalid("replicas", message));
+    }
     if replicas <= service.replicas || !spec.splits_volumes(&scaled) {
         return Ok(());
     }

@@ -59,6 +59,7 @@ impl RestoredFiles {
             old_writers: _,
             replicas: _,
             kept_containers: _,
+            sync_pairs: _,
         } = deployment;
 
         // A preview or a rehearsal has none of production's protection to lose.

@@ -18,9 +18,11 @@ use crate::manifest::spec::NetworkMode;
 use crate::manifest::storage::MountStorage;
 use crate::volumes::decide::copy_records::change;
 use crate::volumes::decide::records::forget_replica;
+use crate::volumes::decide::sync_pairs;
 
 pub(crate) fn detach(state: &mut ClusterState) -> Result<(), Error> {
     previews::end_all(state)?;
+    sync_pairs::remove_all(state);
     for replica in state.clone().replicas() {
         forget_replica(state, &replica.deployment, &replica.id);
     }

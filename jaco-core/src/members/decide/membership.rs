@@ -375,6 +375,7 @@ fn remove_member(state: &mut ClusterState, node: &Node, lost: &[VolumeId]) {
         forget_replica(state, &replica.deployment, &replica.id);
     }
     state.nodes.remove(&node.name);
+    crate::volumes::decide::sync_pairs::before_node_removal(state, &node.name);
     crate::volumes::decide::volume_copies::before_node_removal(state, node);
     losses::after_removal(state, &node.name, lost);
     state
@@ -485,6 +486,16 @@ fn check_volumes(state: &ClusterState, node: &NodeName) -> Result<(), Error> {
 
     for (name, deployment) in &state.deployments {
         let spec = deployment.spec();
+
+        for (volume, pair) in &deployment.sync_pairs {
+            let is_last = state
+                .holders(name, volume)
+                .all(|holder| state.is_lost(holder))
+                || state.loss(name, volume).is_some();
+            if is_last && pair.usable_standby() == Some(node) {
+                names.push(format!("{} (its standby)", target(name, volume)));
+            }
+        }
 
         let idle = spec
             .services

@@ -81,6 +81,7 @@ fn has_data_elsewhere(
                 .is_some()
         });
         is_moving
+            || current.is_synchronous(key) && state.nodes.len() > 1
             || state.standby_interval(current, key).is_some()
             || state.nodes.len() > 1 && state.backup_policy(current, key).is_some()
     });

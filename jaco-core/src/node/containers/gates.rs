@@ -94,7 +94,10 @@ fn database_gate(deployment: &Deployment, job: &ServiceName) -> Option<Dependenc
 /// Returns true if a start that began for `placed` may continue. A rollback changes the version of
 /// a job that still waits, and a database may begin to stop while its migration's image is pulled.
 pub fn is_still_wanted(state: &ClusterState, placed: &Replica) -> bool {
-    let Ok(current) = state.replica(&placed.id) else {
+    let Some(current) = state
+        .replicas_and_standbys()
+        .find(|known| known.id == placed.id)
+    else {
         return false;
     };
 

@@ -55,6 +55,7 @@ use crate::cluster::engine::{
 };
 use crate::cluster::queries::stranded::without_stranded;
 use crate::cluster::state::ClusterState;
+use crate::cluster::sync_pair::SyncPair;
 use crate::id::{ClusterId, DeploymentName, NetworkName, NodeName, ReplicaId, ServiceName};
 use crate::manifest::labels::without_reserved;
 use crate::manifest::spec::{MountSource, NetworkMode, ServiceSpec, VolumeSpec};
@@ -74,6 +75,30 @@ impl DesiredReplica {
     /// `decide` prevents.
     pub fn service(&self) -> Option<&ServiceSpec> {
         self.deployment.service_of(&self.replica)
+    }
+
+    /// Returns the pair whose standby this is, with its volume.
+    pub fn as_standby(&self) -> Option<(&String, &SyncPair)> {
+        let pair = self.deployment.pair_of(&self.replica);
+        pair.filter(|(_, pair)| pair.has_replica(&self.replica.id))
+    }
+
+    /// Returns true while a standby may take over from this replica. A new container would not wait
+    /// for that standby, and would show rows that it lacks.
+    fn awaits_takeover(&self) -> bool {
+        let pair = self.deployment.pair_of(&self.replica);
+        pair.is_some_and(|(_, pair)| pair.is_synchronous() && !pair.has_replica(&self.replica.id))
+    }
+
+    /// Returns true for a standby whose volume is still mounted by a container that is being removed.
+    fn awaits_predecessor(&self, observed: &[ObservedContainer]) -> bool {
+        let id = self.replica.id.as_str();
+        let stem = |id: &str| id.rsplit_once('-').map(|(stem, _)| stem.to_owned());
+
+        self.replica.began_as_standby
+            && observed
+                .iter()
+                .any(|container| stem(container.replica.as_str()) == stem(id))
     }
 
     /// Returns true for a hook that has had a container. It never gets a second one.
@@ -115,7 +140,7 @@ pub fn desired(state: &ClusterState, node: &NodeName) -> BTreeMap<ReplicaId, Des
     let mut desired = BTreeMap::new();
     for deployment in state.deployments.values() {
         let mut visible = None;
-        let replicas = deployment.replicas.values();
+        let replicas = deployment.replicas_and_standbys();
 
         for replica in replicas.filter(|replica| replica.node == *node) {
             let visible = visible.get_or_insert_with(|| without_stranded(state, deployment, node));
@@ -156,6 +181,7 @@ pub fn diff(
             && !wanted.replica.has_completed()
             && !wanted.replica.has_ended()
             && !wanted.has_used_its_attempt()
+            && !wanted.awaits_predecessor(observed)
             && !present.contains_key(id)
             && !actions.contains_key(id)
             && gates::gates(&wanted.deployment, &wanted.replica)

@@ -4,8 +4,11 @@
 //! the data of another version. A script before its entrypoint does what is missing. It runs in the
 //! service's own container, so it is the only writer of the data. The spec hash is unchanged.
 
+use std::net::Ipv4Addr;
+
 use super::DesiredReplica;
 use crate::cluster::engine::ImageDefaults;
+use crate::cluster::sync_pair::StandbyData;
 use crate::manifest::extras::ConversionStep;
 use crate::manifest::postgres::{OLD_POSTGRES_DATA, is_postgres_command};
 use crate::manifest::spec::{ContainerSpec, ServiceKind};
@@ -15,6 +18,8 @@ use crate::manifest::spec::{ContainerSpec, ServiceKind};
 pub enum PostgresScript {
     /// Prepares the data, and then runs the container's own command.
     Start,
+    /// Does the same for a standby, whose data comes from the primary.
+    Follow,
     Convert(ConversionStep),
 }
 
@@ -26,6 +31,10 @@ pub fn script(wanted: &DesiredReplica) -> Option<PostgresScript> {
             return None;
         };
         return step.conversion.map(PostgresScript::Convert);
+    }
+
+    if wanted.as_standby().is_some() {
+        return Some(PostgresScript::Follow);
     }
 
     let container = &service.container;
@@ -68,10 +77,17 @@ pub fn arguments(
         return None;
     }
 
-    let history = if had_other_password(wanted, container) {
-        "changed"
-    } else {
-        "unchanged"
+    let history = match wanted
+        .as_standby()
+        .and_then(|(_, pair)| pair.standby.as_ref())
+    {
+        Some(standby) => match standby.data {
+            StandbyData::Absent | StandbyData::Unusable => "copy",
+            StandbyData::Diverged => "rewind",
+            StandbyData::Behind => "follow",
+        },
+        None if had_other_password(wanted, container) => "changed",
+        None => "unchanged",
     };
     let skipped = program.map(|program| (entrypoint.len() + program).to_string());
     arguments.extend([
@@ -79,7 +95,20 @@ pub fn arguments(
         skipped.unwrap_or_else(|| "-".to_owned()),
     ]);
     arguments.extend(entrypoint.iter().chain(command).cloned());
+
+    // Without it, a former primary whose data has no checksums must be copied again.
+    if has_own_arguments && wanted.deployment.pair_of(&wanted.replica).is_some() {
+        arguments.extend(["-c", "wal_log_hints=on"].map(str::to_owned));
+    }
     Some(arguments)
+}
+
+/// Returns the address at which a standby reaches its primary.
+pub fn primary_address(wanted: &DesiredReplica) -> Option<Ipv4Addr> {
+    let primary = wanted.as_standby()?.1.primary.as_ref()?;
+    let mut networks = wanted.replica.addresses.keys();
+
+    networks.find_map(|network| primary.addresses.get(network).copied())
 }
 
 /// Returns the entrypoint and the command as Docker combines them: a new entrypoint clears the

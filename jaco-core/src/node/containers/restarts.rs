@@ -44,6 +44,7 @@ pub fn is_reusable(wanted: &DesiredReplica, container: &ObservedContainer) -> bo
 
     replica.phase == Phase::Active
         && !replica.service.is_one_off()
+        && !replica.began_as_standby
         && !replica.has_completed()
         && !replica.has_ended()
         && container.spec_hash == replica.spec_hash.as_str()
@@ -57,9 +58,10 @@ pub fn is_reusable(wanted: &DesiredReplica, container: &ObservedContainer) -> bo
 
 /// Returns true if the replica waits for no other.
 pub fn is_ready(wanted: &DesiredReplica) -> bool {
-    gates::gates(&wanted.deployment, &wanted.replica)
-        .iter()
-        .all(|gate| gate.satisfied)
+    !wanted.awaits_takeover()
+        && gates::gates(&wanted.deployment, &wanted.replica)
+            .iter()
+            .all(|gate| gate.satisfied)
 }
 
 /// Returns true for a writable bind of the kind `config`, which each start resets.

@@ -2,6 +2,7 @@
 
 mod blocking;
 mod held;
+mod switchover;
 mod view;
 
 use std::sync::Arc;
@@ -68,6 +69,7 @@ pub(super) fn plan<'a>(
             !replica.is_serving() || !needs_host_ports(plan.state, &replica.node)
         });
     }
+    outgoing.retain(|replica| !switchover::replaces(replica, plan));
     for replica in &outgoing {
         plan.retire(replica);
     }

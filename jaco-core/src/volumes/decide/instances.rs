@@ -24,10 +24,12 @@ pub(crate) enum Transition {
     /// It has the data that counts: from a transfer or an archive, after its return, or by choice.
     Accepted,
     Lost(VolumeLoss),
-    /// A transfer has copied all of its data to another node.
+    /// Another node has all of its data.
     MovedAway,
     /// A copy on another node has taken its place.
     Replaced,
+    /// It is to follow a PostgreSQL on another node, as a new standby or a former primary.
+    Paired,
     Removed,
 }
 
@@ -37,7 +39,7 @@ fn next(
     event: Transition,
     source: VolumeSource,
 ) -> Option<InstanceState> {
-    use InstanceState::{Lost, Moved, Planned, Ready, SetAside, Unverified};
+    use InstanceState::{Lost, Moved, Planned, Ready, SetAside, Standby, Unverified};
 
     match (state, event) {
         (_, Transition::Removed) => None,
@@ -54,6 +56,8 @@ fn next(
 
         (Some(held), Transition::Lost(loss)) if held.is_held() => Some(Lost(loss)),
         (Some(usable), Transition::MovedAway) if usable.is_usable() => Some(Moved),
+        (None | Some(Ready), Transition::Paired) => Some(Standby),
+        (Some(Standby), Transition::MovedAway) => Some(Moved),
         (Some(Moved), Transition::Replaced) => Some(Moved),
         (_, Transition::Replaced) => Some(SetAside),
         (unchanged, _) => unchanged,
@@ -172,7 +176,7 @@ fn apply(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use InstanceState::{Lost, Moved, Planned, Ready, SetAside, Unverified};
+    use InstanceState::{Lost, Moved, Planned, Ready, SetAside, Standby, Unverified};
 
     const LOSSES: [VolumeLoss; 4] = [
         VolumeLoss::NodeRemoved,
@@ -184,14 +188,14 @@ mod tests {
     /// Returns each state of a named volume with each event, and the state that follows.
     fn table() -> Vec<(InstanceState, Transition, Option<InstanceState>)> {
         use Transition::{
-            Accepted, Located, Mounted, MovedAway, Placed, Released, Removed, Replaced,
+            Accepted, Located, Mounted, MovedAway, Paired, Placed, Released, Removed, Replaced,
         };
 
-        let states = [Planned, Unverified, Ready, Moved, SetAside]
+        let states = [Planned, Unverified, Ready, Moved, SetAside, Standby]
             .into_iter()
             .chain(LOSSES.map(Lost));
         let events = [
-            Placed, Mounted, Released, Located, Accepted, MovedAway, Replaced, Removed,
+            Placed, Mounted, Released, Located, Accepted, MovedAway, Replaced, Paired, Removed,
         ];
 
         states
@@ -228,7 +232,7 @@ mod tests {
             assert_eq!(after.is_none(), event == Transition::Removed, "{before:?}");
             if after == Some(Moved) && before != Moved {
                 assert!(
-                    before.is_usable() && event == Transition::MovedAway,
+                    (before.is_usable() || before == Standby) && event == Transition::MovedAway,
                     "{before:?}"
                 );
             }

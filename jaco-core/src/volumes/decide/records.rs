@@ -145,7 +145,9 @@ pub(crate) fn prune_revisions(state: &mut ClusterState, name: &DeploymentName) {
     let surplus = deployment.revisions.len() - KEPT_REVISIONS;
     let in_use = |number: &u64| {
         let rolled_from = |r: &Rollout| r.is_moving() && r.from == *number;
-        deployment.replicas.values().any(|r| r.revision == *number)
+        deployment
+            .replicas_and_standbys()
+            .any(|r| r.revision == *number)
             || deployment
                 .one_offs
                 .values()

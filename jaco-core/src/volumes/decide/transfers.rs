@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::copy_records::{URGENT_BACKOFF, change, failure, outdated};
 use super::instances::{Transition, change_history, transition};
 use super::records::{change_replica, forget_replica, retire_replica};
-use super::{deadlines, guests, migrations, mounts, update_data};
+use super::{deadlines, guests, migrations, mounts, standby_records, update_data};
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::deployment::{Phase, Replica};
@@ -93,7 +93,7 @@ pub(super) fn start(state: &mut ClusterState, by: &Identity, mut transfer: Trans
     if transfer.stage == TransferStage::Stopping {
         stop_users(state, &transfer);
     }
-    if !has_source(state, &transfer) {
+    if needs_place(state, &transfer) {
         // The scheduler then places the replicas on that node, where they wait for the data.
         let names: Vec<String> = transfer.names().map(str::to_owned).collect();
         mounts::record_placement(state, &transfer.deployment, &names, &transfer.to);
@@ -161,7 +161,7 @@ pub(super) fn abandon(state: &mut ClusterState, id: u64, reason: &str) {
             record.abandoned = Some((id, reason.to_owned()));
         });
     }
-    if !has_source(state, &transfer) {
+    if needs_place(state, &transfer) {
         record_loss(state, &transfer);
     } else if has_missing_volume(state, &transfer) {
         // Replicas that wait for the transfer would block `jaco volume remove`.
@@ -185,10 +185,12 @@ pub(super) fn abandon(state: &mut ClusterState, id: u64, reason: &str) {
     audit(state, &Identity::system(), &transfer, &outcome);
 }
 
-/// Returns true if a member still has the volumes that the transfer replaces.
-fn has_source(state: &ClusterState, transfer: &Transfer) -> bool {
+/// Returns true if the transfer creates volumes that no member has any more.
+fn needs_place(state: &ClusterState, transfer: &Transfer) -> bool {
     let from = transfer.from.as_ref();
-    from.is_some_and(|node| state.nodes.contains_key(node))
+
+    transfer.stage != TransferStage::Replicating
+        && from.is_none_or(|node| !state.nodes.contains_key(node))
 }
 
 /// Keeps services from starting on the target of an abandoned transfer, which has no data for them.
@@ -310,7 +312,7 @@ pub(super) fn end_stage(
             complete(state, id, &transfer);
             return Ok(());
         }
-        (Ok(_), TransferStage::Finishing) => return Err(outdated()),
+        (Ok(_), TransferStage::Replicating | TransferStage::Finishing) => return Err(outdated()),
     }
     transfer.deadline = deadlines::of_stage(state, &transfer);
     state.volume_copies.transfers.insert(id, transfer);
@@ -323,7 +325,11 @@ fn users(state: &ClusterState, transfer: &Transfer) -> Vec<Arc<Replica>> {
     mounting(state, &transfer.deployment, &names)
 }
 
-fn mounting(state: &ClusterState, name: &DeploymentName, names: &[&str]) -> Vec<Arc<Replica>> {
+pub(super) fn mounting(
+    state: &ClusterState,
+    name: &DeploymentName,
+    names: &[&str],
+) -> Vec<Arc<Replica>> {
     let Some(deployment) = state.deployments.get(name) else {
         return Vec::new();
     };
@@ -363,6 +369,12 @@ fn complete(state: &mut ClusterState, id: u64, transfer: &Transfer) {
     }
     let names: Vec<String> = transfer.names().map(str::to_owned).collect();
     for volume in &names {
+        standby_records::after_replacement(
+            state,
+            deployment,
+            volume,
+            !replaces_lost_node(transfer),
+        );
         hand_over(state, transfer, volume);
         guests::follow(state, transfer, volume);
     }

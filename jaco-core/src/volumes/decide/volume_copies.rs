@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use super::copy_records::{URGENT_BACKOFF, change, failure, forget_backups, outdated};
 use super::instances::{Transition, transition};
-use super::{copy_findings, deadlines, losses, transfers, update_data, wal_archive};
+use super::{
+    copy_findings, deadlines, losses, standby_records, sync_reports, transfers, update_data,
+    wal_archive,
+};
 use crate::access::decide::events::record;
 use crate::backoff::Backoff;
 use crate::cluster::audit::EventType;
@@ -184,6 +187,18 @@ fn report(
         CopyEvent::Wal { volume, event } => {
             wal_archive::apply(state, &VolumeId::new(deployment, volume, node), event)?;
         }
+        CopyEvent::Sync {
+            volume,
+            attempt,
+            event,
+        } => {
+            sync_reports::apply(
+                state,
+                &VolumeId::new(deployment, volume, node),
+                *attempt,
+                event,
+            )?;
+        }
         CopyEvent::MovedRemoved { volume } => {
             if state.instance(deployment, volume, node) == Some(InstanceState::Moved) {
                 transition(
@@ -259,6 +274,7 @@ pub(crate) fn after_replacement(state: &mut ClusterState, id: &VolumeId) {
     {
         transfers::abandon(state, number, "the volume was removed");
     }
+    standby_records::after_replacement(state, deployment, volume, true);
     let is_gone = state.holders(deployment, volume).next().is_none();
     let is_unused = is_gone && !state.deployments.contains_key(deployment);
     change(state, deployment, volume, |record| {

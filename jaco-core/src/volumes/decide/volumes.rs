@@ -27,8 +27,10 @@ pub(crate) fn hold(state: &mut ClusterState, id: &VolumeId, is_held: bool) -> Ap
         .instance(deployment, volume, &id.node)
         .is_some_and(|instance| {
             let loss = state.loss(deployment, volume);
-            matches!(instance, InstanceState::SetAside | InstanceState::Moved)
-                || instance.is_held() && loss.is_some_and(|(node, _)| *node != id.node)
+            matches!(
+                instance,
+                InstanceState::SetAside | InstanceState::Moved | InstanceState::Standby
+            ) || instance.is_held() && loss.is_some_and(|(node, _)| *node != id.node)
         });
 
     transition(
@@ -94,6 +96,15 @@ pub(crate) fn admit(
         return Err(Error::new(ErrorCode::ValidationFailed, message)
             .of_kind(ErrorKind::InUse)
             .with("used_by", users));
+    }
+    let pair = state.sync_pair(&(id.deployment.clone(), id.recorded(state).volume));
+    let standby = pair.and_then(|pair| pair.replica.as_ref());
+    if standby.is_some_and(|standby| standby.node == id.node) {
+        let message = format!(
+            "volume {} on {} belongs to a running standby; use the node of its primary",
+            id.volume, id.node
+        );
+        return Err(Error::invalid("node", message).of_kind(ErrorKind::InUse));
     }
     if access != VolumeAccess::Remove
         && state

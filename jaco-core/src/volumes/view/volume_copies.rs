@@ -6,6 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::sync_pair::SyncRow;
 use super::wal_archive::WalRow;
 use crate::cluster::audit::EventType;
 use crate::cluster::copy_delays::CopyPurpose;
@@ -15,6 +16,7 @@ use crate::cluster::queries::lost_volumes;
 use crate::cluster::queries::unprotected::{UnprotectedData, left_out, unprotected};
 use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::state::ClusterState;
+use crate::cluster::sync_pair::SyncPair;
 use crate::cluster::volume_copies::{
     Arrival, CopyKind, CopyRecord, SnapshotStore, TransferKind, TransferStage, VolumeSnapshot,
 };
@@ -77,6 +79,9 @@ pub struct CopyRow {
     /// The archived write-ahead log of a PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wal: Option<WalRow>,
+    /// The standby of a PostgreSQL with `standby: sync`. `node` has the primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync: Option<SyncRow>,
     /// The interval of the standby copy, or `None` if none is configured.
     pub standby_seconds: Option<u64>,
     pub standby_node: Option<NodeName>,
@@ -169,6 +174,7 @@ impl CopyRow {
     pub fn is_notable(&self) -> bool {
         self.next_backup_at.is_some()
             || self.standby_seconds.is_some()
+            || self.sync.is_some()
             || self.transfer.is_some()
             || !self.set_aside_on.is_empty()
     }
@@ -287,6 +293,7 @@ fn row(
             .cloned(),
         wal: WalRow::of(state, &record.wal, node)
             .filter(|_| state.wal_window(group.spec, key).is_some()),
+        sync: SyncRow::of(state, deployment, name),
         standby_seconds: group.standby_interval(state).map(|it| it.as_secs()),
         standby_node: standby.map(|it| it.node.clone()),
         standby_at: standby.map(|it| it.snapshot.at),
@@ -334,6 +341,11 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                 let delay = row.promote_after_seconds.filter(|_| is_recent);
 
                 let fate = match (standby, backup_at) {
+                    (Some((to, _)), _)
+                        if row.sync.as_ref().is_some_and(|sync| sync.is_synchronous) =>
+                    {
+                        format!("continues on {to} within seconds, with every commit")
+                    }
                     (Some((to, at)), _) if let Some(seconds) = delay => format!(
                         "continues on {to} after {}, from a copy that is {} old",
                         format_duration(Duration::from_secs(seconds)),
@@ -437,7 +449,14 @@ pub(crate) fn problems(
             .standby_seconds
             .map(|it| Duration::from_secs(it) * 2 + STANDBY_SLACK);
         let is_old = |at: &Timestamp| allowed.is_some_and(|it| state.clock.since(*at) > it);
-        if let Some(reason) = row.errors.get(&CopyKind::Standby) {
+        if let Some(reason) = row.sync.as_ref().and_then(|sync| sync.obstacle.as_ref()) {
+            let problem = format!("volume {name} has one copy, and cannot fail over: {reason}");
+            report(
+                ProblemKind::StandbyOld,
+                problem,
+                "wait, or fix the cause; JACO retries automatically",
+            );
+        } else if let Some(reason) = row.errors.get(&CopyKind::Standby) {
             let problem = format!("the standby copy of volume {name} is failing: {reason}");
             report(ProblemKind::StandbyOld, problem, retried);
         } else if let Some(at) = row.standby_at.filter(is_old) {
@@ -523,7 +542,9 @@ pub(crate) fn leased(state: &ClusterState) -> Vec<String> {
     let groups = deployments.flat_map(|deployment| VolumeGroup::protected(state, deployment));
 
     let mut leased = Vec::new();
-    for group in groups.filter(|group| group.promote_after().is_some()) {
+    for group in groups.filter(|group| {
+        group.promote_after().is_some() || group.sync_pair(state).is_some_and(SyncPair::is_awaited)
+    }) {
         let keys = group.volumes.keys();
         leased.extend(keys.map(|key| format!("{}/{key}", group.spec.name)));
     }

@@ -53,7 +53,9 @@ pub(super) async fn save(sources: LineSources<'_>, mut seen: Observed) {
 async fn read(sources: LineSources<'_>, replica: &ReplicaId) -> Vec<LastLine> {
     let state = sources.member.state();
     let mut owners = state.deployments.values();
-    let Some(owner) = owners.find(|owner| owner.replicas.contains_key(replica)) else {
+    let Some(owner) =
+        owners.find(|owner| owner.replicas_and_standbys().any(|own| own.id == *replica))
+    else {
         return Vec::new();
     };
     // A failed deploy prints these lines, often into the log of a pipeline.

@@ -7,6 +7,8 @@ use jaco_core::cluster::addresses::Scope;
 use jaco_core::cluster::command::Observed;
 use jaco_core::cluster::deployment::{Phase, Replica};
 use jaco_core::cluster::queries::images::ClusterImage;
+use jaco_core::cluster::sync_pair::{StandbyData, SyncPair};
+use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding};
 use jaco_core::id::ReplicaId;
 use jaco_core::images::Digest;
 use jaco_core::manifest::host_access::{self, RESERVED_PATHS};
@@ -22,7 +24,7 @@ use jaco_core::node::health::intervals::{ENGINE_RETRY_AFTER, LOCK_INTERVAL, REPO
 use jaco_core::ports::container_runtime::{ContainerNetwork, ContainerRequest, PullProgress};
 use jaco_core::ports::volume_guard::VolumeGuard;
 use jaco_core::ports::{
-    ContainerLogs, ContainerRuntime, Measured, Meter, RuntimeError, SystemProbe,
+    ContainerLogs, ContainerRuntime, Measured, Meter, RuntimeError, Sealer, SystemProbe,
 };
 use jaco_core::volumes::{OwnedVolume, host_disks, presence};
 use parking_lot::Mutex;
@@ -101,6 +103,7 @@ pub(crate) struct ReplicaTasks {
     pub(crate) unnamed: Arc<NodeUnnamedVolumes>,
     pub(crate) locks: Arc<VolumeLocks>,
     pub(crate) guard: Arc<dyn VolumeGuard>,
+    pub(crate) sealer: Arc<dyn Sealer>,
 }
 
 impl ReplicaTasks {
@@ -226,7 +229,7 @@ impl ReplicaTasks {
         };
         request.spec.image = image.unwrap_or(request.spec.image);
         self.check_host_access(&request)?;
-        postgres::add_script(&*self.runtime, wanted, &mut request).await?;
+        postgres::add_script(&*self.runtime, &*self.sealer, wanted, &mut request).await?;
 
         let loaded = self.blobs.load_files(&mut request).await;
         let _trees = loaded.map_err(|reason| {
@@ -253,7 +256,10 @@ impl ReplicaTasks {
         }
 
         for id in &named {
-            if let Err(refusal) = containers::data::check_new_volume(&member.state(), wanted, &id.1)
+            if let Some((_, pair)) = wanted.as_standby() {
+                self.claim_for_standby(id, pair).await?;
+            } else if let Err(refusal) =
+                containers::data::check_new_volume(&member.state(), wanted, &id.1)
                 && self.volumes.presence.is_absent(id).await?
             {
                 return Err(refusal);
@@ -310,6 +316,34 @@ impl ReplicaTasks {
         // This enters new volumes into the ledger. After a failure, the periodic check does.
         let _ = self.volumes.presence.first_lost(&named).await;
         Ok(())
+    }
+
+    /// Checks that a standby may overwrite a volume. One that it has not created is set aside.
+    async fn claim_for_standby(
+        &self,
+        id: &OwnedVolume,
+        pair: &SyncPair,
+    ) -> Result<(), RuntimeError> {
+        let presence = &self.volumes.presence;
+        let is_new = pair
+            .standby
+            .as_ref()
+            .is_some_and(|standby| standby.data == StandbyData::Absent);
+
+        if is_new && !presence.is_absent(id).await? {
+            let event = CopyEvent::Found {
+                volume: id.1.clone(),
+                finding: CopyFinding::VolumeReturned,
+            };
+            self.member
+                .write_with_retry(self.member.copy_report(&id.0, event))
+                .await;
+            return Err(RuntimeError::Refused(format!(
+                "this node has another volume {}",
+                id.1
+            )));
+        }
+        presence.mark_replaced(id)
     }
 
     /// Starts a container again. One that Docker cannot start is removed, for the next pass to
@@ -409,7 +443,9 @@ impl ReplicaTasks {
         let paths = self.unnamed.record().paths_of(replica);
         loop {
             let state = member.state();
-            let here = state.replica(replica).ok();
+            let here = state
+                .replicas_and_standbys()
+                .find(|known| known.id == *replica);
             let Some(here) = here.filter(|_| is_still_wanted(&state, placed)) else {
                 return false;
             };

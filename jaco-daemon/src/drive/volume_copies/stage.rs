@@ -81,7 +81,7 @@ impl Copier {
             TransferStage::Sending | TransferStage::Loading => {
                 Some(self.slots.transfers.acquire(&task.deployment).await)
             }
-            TransferStage::Stopping | TransferStage::Finishing => None,
+            TransferStage::Replicating | TransferStage::Stopping | TransferStage::Finishing => None,
         };
 
         if transfer.stage >= TransferStage::Stopping {

@@ -410,7 +410,7 @@ impl WalArchiver<'_, '_> {
         self.watched_at = Instant::now();
 
         let backlog = self.session.head().await?.saturating_sub(self.archived);
-        if !may_keep(backlog, self.session.free_bytes().await?) {
+        if !may_keep(backlog, self.session.psql.free_bytes().await?) {
             let reason = format!("{reason}; PostgreSQL can keep no more of it");
             return Err(CopyError::Failed(reason));
         }

@@ -7,6 +7,10 @@ shift
 work=$volume/.jaco-upgrade
 scratch=
 
+# The settings of a synchronous standby and its primary. They are outside the volume, so that
+# neither a copy of the data nor the next container waits for a standby.
+pair_settings=/dev/shm/jaco.conf
+
 fail() {
     echo "jaco: $*" >&2
     exit 1
@@ -65,6 +69,13 @@ claim_data() {
 
 as_server() {
     if is_root; then "$(command -v gosu || echo su-exec)" postgres "$@"; else "$@"; fi
+}
+
+# Replaces those settings with standard input.
+write_pair_settings() {
+    (umask 077 && cat >"$pair_settings.new")
+    hand_over postgres "$pair_settings.new"
+    mv "$pair_settings.new" "$pair_settings"
 }
 
 # Creates a private folder that is writable in a read-only container too, and names the current

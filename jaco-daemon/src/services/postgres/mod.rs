@@ -12,12 +12,16 @@
 //!
 //! Until `switching`, the old version can start, and then deletes the folder.
 
+pub(crate) mod pair;
+pub(crate) mod psql;
 pub(crate) mod session;
 
+use jaco_core::cluster::sync_pair::STANDBY_PASSWORD;
 use jaco_core::cluster::wal_archive::WalStream;
 use jaco_core::manifest::extras::ConversionStep;
 use jaco_core::node::containers::DesiredReplica;
 use jaco_core::node::containers::postgres::{self, PostgresScript};
+use jaco_core::ports::Sealer;
 use jaco_core::ports::container_runtime::{ContainerRequest, ContainerRuntime, RuntimeError};
 use jaco_core::ports::volume_copies::VolumeCheck;
 use jaco_core::volumes::wal_archive::WalNote;
@@ -36,6 +40,7 @@ const HAND_OVER: &str = ")\n[ $? = 0 ] || exit 1\nshift 3\nexec \"$@\"\n";
 /// Sets a container's entrypoint to the script of its replica, if there is one.
 pub(crate) async fn add_script(
     runtime: &dyn ContainerRuntime,
+    sealer: &dyn Sealer,
     wanted: &DesiredReplica,
     request: &mut ContainerRequest,
 ) -> Result<(), RuntimeError> {
@@ -44,12 +49,46 @@ pub(crate) async fn add_script(
     };
     let image = runtime.image_defaults(&request.spec.image).await?;
 
-    if let Some(arguments) = postgres::arguments(wanted, script, &image) {
+    let arguments = postgres::arguments(wanted, script, &image);
+    if script == PostgresScript::Follow {
+        // Without the script, the image would create an empty database.
+        let variables = standby_variables(sealer, wanted).filter(|_| arguments.is_some());
+        request.spec.environment.extend(variables.ok_or_else(|| {
+            let reason =
+                "a standby needs an image with PG_MAJOR and PGDATA, and a network of its primary";
+            RuntimeError::Refused(reason.to_owned())
+        })?);
+    }
+
+    if let Some(arguments) = arguments {
         let shell = ["/bin/sh", "-c", &source(script), "jaco"].map(str::to_owned);
         request.spec.entrypoint = Some(shell.into());
         request.spec.command = Some(arguments);
     }
     Ok(())
+}
+
+/// Returns the variables with which `upstream.sh` reaches the primary.
+fn standby_variables(
+    sealer: &dyn Sealer,
+    wanted: &DesiredReplica,
+) -> Option<[(String, String); 4]> {
+    let (_, pair) = wanted.as_standby()?;
+    let login = pair.login.as_ref()?;
+    let password = sealer
+        .open_text(STANDBY_PASSWORD, &login.password_sealed)
+        .ok()?;
+
+    let variables = [
+        (
+            "JACO_PRIMARY",
+            postgres::primary_address(wanted)?.to_string(),
+        ),
+        ("JACO_PRIMARY_PORT", login.port.to_string()),
+        ("JACO_STANDBY_NAME", pair.application_name()),
+        ("JACO_STANDBY_PASSWORD", password.to_string()),
+    ];
+    Some(variables.map(|(name, value)| (name.to_owned(), value)))
 }
 
 /// Returns the container that replays a range of a stream.
@@ -85,6 +124,14 @@ pub(crate) fn replay(
 fn source(script: PostgresScript) -> String {
     match script {
         PostgresScript::Start => ["(\n", COMMON, include_str!("start.sh"), HAND_OVER].concat(),
+        PostgresScript::Follow => {
+            let own = concat!(
+                include_str!("connect.sh"),
+                include_str!("upstream.sh"),
+                include_str!("follow.sh")
+            );
+            ["(\n", COMMON, own, HAND_OVER].concat()
+        }
         PostgresScript::Convert(step) => {
             let own = match step {
                 ConversionStep::Check => include_str!("check.sh"),

@@ -13,8 +13,7 @@ decline() {
 [ "${PG_MAJOR:-0}" -ge 14 ] 2>/dev/null || decline ''
 ! as_server test -e "$PGDATA/standby.signal" || decline ''
 
-lock=$(as_server cat "$PGDATA/postmaster.pid" 2>/dev/null) || :
-if ! echo "$lock" | grep -q '^ready' || as_server test -e "$PGDATA/recovery.signal"; then
+if ! is_ready || as_server test -e "$PGDATA/recovery.signal"; then
     fail "PostgreSQL is not ready"
 fi
 
@@ -22,16 +21,10 @@ fi
 control=$(LC_ALL=C as_server pg_controldata "$PGDATA")
 ! echo "$control" | grep -q '^wal_level setting: *minimal' || decline '!wal_level is minimal'
 
-PGPORT=$(echo "$lock" | sed -n 4p)
-PGHOST=$(echo "$lock" | sed -n 5p)
-PGUSER=$(setting "${POSTGRES_USER:-}" "${POSTGRES_USER_FILE:-}")
-PGPASSWORD=$(setting "${POSTGRES_PASSWORD:-}" "${POSTGRES_PASSWORD_FILE:-}")
-export PGPORT PGHOST="${PGHOST:-localhost}" PGUSER="${PGUSER:-postgres}" PGPASSWORD
-unset PGHOSTADDR PGSERVICE PGTARGETSESSIONATTRS
+connect_locally
 
 # The timeout frees the slot if the daemon freezes.
 export PGOPTIONS='-c idle_session_timeout=60s'
 
 echo "$PGDATA"
-as_server psql --no-psqlrc --no-password --quiet --no-align --tuples-only --set ON_ERROR_STOP=1 \
-    'replication=true application_name=jaco'
+run_psql 'replication=true application_name=jaco'

@@ -116,7 +116,20 @@ apply_password() {
     record_password
 }
 
+# Makes the data of a standby that of a primary, once the server has replayed all of its log.
+promote_standby_data() {
+    [ ! -e "$PGDATA/standby.signal" ] || mv "$PGDATA/standby.signal" "$PGDATA/recovery.signal"
+
+    if [ -e "$PGDATA/recovery.signal" ]; then
+        printf '%s\n' "restore_command = 'false'" 'hot_standby = off' | write_pair_settings
+        echo "jaco: promoting the data of a standby" >&2
+    else
+        rm "$PGDATA/jaco.standby"
+    fi
+}
+
 finish_upgrade
+[ ! -e "$PGDATA/jaco.standby" ] || promote_standby_data
 
 record=$PGDATA/jaco.password
 password=$(setting "${POSTGRES_PASSWORD:-}" "${POSTGRES_PASSWORD_FILE:-}")

@@ -59,8 +59,16 @@ function volumeCard(row, stored) {
     row.wal?.since && ["Restores any time",
       `from ${clock(row.wal.since)} to ${row.wal.until ? clock(row.wal.until) : "now"}`],
     row.standby_node && [`Standby copy on ${row.standby_node}`, ago(row.standby_at)],
+    row.sync && [`Standby on ${row.sync.node ?? "no node"}`, standbyState(row.sync)],
   ]),
   stored && (backup || next) && (stored.data ? backups(row, stored.data) : missing(stored)));
+}
+
+function standbyState({ is_synchronous, is_taking_over, lag_bytes, obstacle }) {
+  if (is_synchronous) {
+    return is_taking_over ? "taking over" : "synchronous";
+  }
+  return lag_bytes ? `${bytes(lag_bytes)} behind` : obstacle ?? "stopped";
 }
 
 function backups(row, { volumes: stored, tests, foreign }) {

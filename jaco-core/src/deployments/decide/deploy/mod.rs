@@ -370,6 +370,7 @@ pub(crate) fn create_revision(
                 old_writers: BTreeMap::new(),
                 replicas: OrdMap::new(),
                 kept_containers: OrdMap::new(),
+                sync_pairs: OrdMap::new(),
             })
         },
         Arc::clone,

@@ -1,0 +1,237 @@
+//! Faults of a PostgreSQL with `standby: sync`, while a client on each host records its commits.
+//!
+//! `JACO_SOAK_ROUNDS` sets the number of rounds, and `JACO_SOAK_SEED` their order.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use jaco_testkit::bed::{Bed, Host, SOON, VolumeDisk, install, poll_ok};
+use jaco_testkit::postgres::query;
+use jaco_testkit::postgres_pair::{CommitClient, PORT, await_pair, deploy, push_official_image};
+use jaco_testkit::project::Project;
+use jaco_testkit::soak::Random;
+
+use crate::support::bed;
+
+#[derive(Clone, Copy, Debug)]
+enum HostFault {
+    PowerLoss,
+    Partition,
+    /// Only the packets from the host are dropped.
+    Mute,
+    /// Only those to it.
+    Deaf,
+    /// Only those between it and the other host of the pair.
+    PairCut,
+    KilledServer,
+    KilledDaemon,
+    FrozenDaemon,
+    FrozenEngine,
+    FrozenDisk,
+    Switchover,
+}
+
+const FAULTS: [HostFault; 11] = {
+    use HostFault::*;
+    [
+        PowerLoss,
+        Partition,
+        Mute,
+        Deaf,
+        PairCut,
+        KilledServer,
+        KilledDaemon,
+        FrozenDaemon,
+        FrozenEngine,
+        FrozenDisk,
+        Switchover,
+    ]
+};
+
+struct FaultedPair {
+    clients: Vec<CommitClient>,
+    disks: Vec<VolumeDisk>,
+    _project: Project,
+    bed: Bed,
+}
+
+impl FaultedPair {
+    fn new(name: &str, client_options: &str) -> Result<Self> {
+        install("gosu")?;
+        install("libnss-wrapper")?;
+        let (bed, project) = (bed(name, 3), Project::new(name)?);
+        let disks = bed
+            .hosts()
+            .iter()
+            .map(|host| VolumeDisk::mount(host, "ext4"));
+        let disks = disks.collect::<Result<_>>()?;
+
+        bed.form_cluster()?;
+        deploy(
+            &bed,
+            &project,
+            &push_official_image(&bed, "15", "postgres:15")?,
+        )?;
+        let clients = bed
+            .hosts()
+            .iter()
+            .map(|host| CommitClient::on(host, client_options));
+
+        Ok(Self {
+            clients: clients.collect::<Result<_>>()?,
+            disks,
+            _project: project,
+            bed,
+        })
+    }
+
+    /// Applies a fault to one host of `hosts`, which are in the order of `await_pair`.
+    fn inject(&self, fault: HostFault, hosts: &[&Host], role: usize) -> Result<()> {
+        let host = hosts[role];
+        let own = [host.index()];
+        let others = Vec::from_iter((1..=3).filter(|index| *index != host.index()));
+
+        match fault {
+            HostFault::PowerLoss => host.power_off(),
+            HostFault::Partition => self.bed.partition(&own, &others),
+            HostFault::Mute => self.bed.block(&own, &others),
+            HostFault::Deaf => self.bed.block(&others, &own),
+            HostFault::PairCut => self.bed.partition(&[hosts[0].index()], &[hosts[1].index()]),
+            HostFault::KilledServer => {
+                let id = host.docker_text(&["ps", "--quiet", "--filter", "name=shop-db"])?;
+                host.docker(&["kill", &id]).map(drop)
+            }
+            HostFault::KilledDaemon => host.kill_daemon(),
+            HostFault::FrozenDaemon => host.daemon().pause(),
+            HostFault::FrozenEngine => signal_engine(host, "STOP"),
+            HostFault::FrozenDisk => self.disks[host.index() - 1].freeze(),
+            // The cluster may have no leader.
+            HostFault::Switchover => host.jaco(&["restart", "shop/db", "--no-wait"]).map(drop),
+        }
+    }
+
+    fn repair(&self, fault: HostFault, host: &Host) -> Result<()> {
+        match fault {
+            HostFault::PowerLoss => return host.power_on(),
+            HostFault::KilledDaemon => return host.start_daemon(),
+            HostFault::FrozenDaemon => return host.daemon().resume(),
+            HostFault::FrozenEngine => return signal_engine(host, "CONT"),
+            HostFault::FrozenDisk => self.disks[host.index() - 1].thaw(),
+            _ => {}
+        }
+        self.bed.heal()
+    }
+
+    /// Waits until every client commits again, and checks all commits so far.
+    fn check(&self) -> Result<usize> {
+        let healed_at = Instant::now();
+        for client in &self.clients {
+            client.await_commit(healed_at, None)?;
+        }
+        await_pair(&self.bed)?;
+
+        let mut commits = Vec::from_iter(self.clients.iter().flat_map(CommitClient::commits));
+        let stored = poll_ok(SOON, "the rows are read", || {
+            query(self.bed.host(1), PORT, "TABLE commits")
+        })?;
+        let stored = BTreeSet::from_iter(stored.lines());
+        let missing = commits
+            .iter()
+            .filter(|commit| !stored.contains(commit.token.as_str()))
+            .count();
+        ensure!(missing == 0, "{missing} acknowledged commits are missing");
+
+        commits.sort_by_key(|commit| commit.executed_at);
+        commits.dedup_by(|later, earlier| later.server == earlier.server);
+        let servers = BTreeSet::from_iter(commits.iter().map(|commit| &commit.server));
+        ensure!(
+            servers.len() == commits.len(),
+            "two primaries have acknowledged: {commits:#?}"
+        );
+
+        println!("{} rows, {} primaries", stored.len(), servers.len());
+        Ok(servers.len())
+    }
+}
+
+fn signal_engine(host: &Host, signal: &str) -> Result<()> {
+    let command = format!("kill -{signal} {}", host.engine().pid().unwrap());
+
+    ensure!(
+        Command::new("sh")
+            .args(["-c", &command])
+            .status()?
+            .success()
+    );
+    Ok(())
+}
+
+fn setting(name: &str, default: usize) -> usize {
+    std::env::var(name).map_or(default, |value| value.parse().unwrap())
+}
+
+#[test]
+#[ignore = "run by `make check NAME=guides`"]
+fn no_fault_loses_a_commit_or_leaves_two_primaries() {
+    let seed = setting("JACO_SOAK_SEED", 1);
+    let pair = FaultedPair::new(&format!("pgfault{seed}"), "").unwrap();
+    let mut dice = Random((seed as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
+
+    let mut primaries = 0;
+    for round in 0..setting("JACO_SOAK_ROUNDS", FAULTS.len()) {
+        let hosts = await_pair(&pair.bed).unwrap();
+
+        // Most faults hit the primary. After the first pass, every third has a second fault.
+        let is_first_pass = round < FAULTS.len();
+        let role = if is_first_pass {
+            0
+        } else {
+            [0, 0, 0, 1, 1, 2][dice.below(6)]
+        };
+        let mut faults = vec![(FAULTS[round % FAULTS.len()], role)];
+        if !is_first_pass && dice.below(3) == 0 {
+            faults.push((
+                FAULTS[dice.below(FAULTS.len())],
+                (role + 1 + dice.below(2)) % 3,
+            ));
+        }
+
+        println!("round {round}: {faults:?}");
+        for (fault, role) in &faults {
+            pair.inject(*fault, &hosts, *role).unwrap();
+            let is_slow = matches!(fault, HostFault::FrozenDisk | HostFault::FrozenEngine);
+            let millis = dice.below(if is_slow { 20_000 } else { 9_000 });
+            sleep(Duration::from_millis(millis as u64));
+        }
+        for (fault, role) in &faults {
+            pair.repair(*fault, hosts[*role]).unwrap();
+        }
+        primaries = pair.check().unwrap();
+    }
+    assert!(primaries > 1);
+}
+
+/// A session with `synchronous_commit = local` does not wait for the standby, which is the fence.
+#[test]
+#[ignore = "run by `make check NAME=guides`"]
+fn check_fails_for_clients_that_bypass_the_fence() {
+    let pair = FaultedPair::new("pgunfenced", "options=-csynchronous_commit=local").unwrap();
+    let hosts = await_pair(&pair.bed).unwrap();
+    let client = &pair.clients[hosts[1].index() - 1];
+    let before = client.await_commit(Instant::now(), None).unwrap();
+
+    pair.inject(HostFault::Partition, &hosts, 0).unwrap();
+    client
+        .await_commit(before.received_at, Some(&before.server))
+        .unwrap();
+    pair.bed.heal().unwrap();
+
+    let error = pair.check().unwrap_err().to_string();
+    assert!(
+        error.contains("acknowledged commits are missing"),
+        "{error}"
+    );
+}

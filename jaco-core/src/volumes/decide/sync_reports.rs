@@ -1,0 +1,179 @@
+//! Applies the reports of the nodes of a primary and its synchronous standby.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::copy_records::outdated;
+use super::standby_records::PairDraft;
+use super::{sync_pairs, takeovers};
+use crate::cluster::addresses::AddressKeeper;
+use crate::cluster::command::Observed;
+use crate::cluster::deployment::Replica;
+use crate::cluster::queries::sync_pairs::has_exited;
+use crate::cluster::state::ClusterState;
+use crate::cluster::sync_pair::{StandbyData, SyncEvent, SyncPhase};
+use crate::cluster::volumes::VolumeId;
+use crate::error::Error;
+use crate::id::{NodeName, ReplicaId};
+use crate::network::decide::addresses;
+
+/// The number of a failed standby's last log lines that become the reason.
+const REASON_LINES: usize = 3;
+
+/// Applies an event of the node in `id`. Rejects one that another has overtaken: of a primary that
+/// asks to continue alone and a standby that has been promoted, only the first succeeds.
+pub(super) fn apply(
+    state: &mut ClusterState,
+    id: &VolumeId,
+    attempt: u64,
+    event: &SyncEvent,
+) -> Result<(), Error> {
+    use SyncPhase::{
+        Checkpointing, Copying, Ending, Joining, Preparing, SwitchingOver, Synchronous,
+    };
+
+    if *event == SyncEvent::Overdue {
+        return Ok(());
+    }
+
+    let mut draft = PairDraft::of(state, &id.deployment, &id.volume);
+    let pair = &draft.pair;
+    let reporter = match event {
+        SyncEvent::Stuck | SyncEvent::Promoted => &pair.replica,
+        _ => &pair.primary,
+    };
+    if pair.attempt != attempt || reporter.as_ref().is_none_or(|own| own.node != id.node) {
+        return Err(outdated());
+    }
+
+    match (event, pair.phase) {
+        (SyncEvent::Prepared(login), Preparing) => match place_standby(state, &mut draft) {
+            Ok(()) => {
+                draft.pair.login = Some(login.clone());
+                draft.enter(Copying, state.clock);
+            }
+            Err(error) => draft.fail(state, &error.message),
+        },
+        (SyncEvent::Lagging(bytes), Copying) => draft.pair.lag_bytes = Some(*bytes),
+        (SyncEvent::CaughtUp, Copying) => {
+            draft.pair.complete_at = state.clock;
+            draft.set_data(StandbyData::Behind);
+            draft.enter(Joining, state.clock);
+        }
+        (SyncEvent::Confirmed, Joining) => {
+            (draft.pair.failure, draft.pair.lag_bytes) = (None, None);
+            draft.enter(Synchronous, state.clock);
+        }
+        (SyncEvent::Checkpointed, Checkpointing) => sync_pairs::switch_over(state, &mut draft),
+        (
+            SyncEvent::Failed(reason),
+            Preparing | Copying | Joining | Synchronous | Checkpointing,
+        ) => {
+            draft.fail(state, reason);
+        }
+        (SyncEvent::Stalled, Synchronous | Checkpointing) if pair.is_standby_up(state) => {
+            draft.enter(SyncPhase::FailingOver, state.clock);
+        }
+        (SyncEvent::Stuck, Copying | Joining) => {
+            draft.fail(
+                state,
+                "the standby cannot follow the primary, and is copied again",
+            );
+            draft.set_data(StandbyData::Unusable);
+        }
+        (SyncEvent::Promoted, phase) if phase >= SwitchingOver => {
+            takeovers::with_container(state, &mut draft);
+        }
+        (SyncEvent::Ended, Ending) => {
+            sync_pairs::remove(state, draft);
+            return Ok(());
+        }
+        _ => return Err(outdated()),
+    }
+
+    draft.store(state);
+    Ok(())
+}
+
+/// Stores a node's observation if it is that of a standby.
+pub(crate) fn observe(state: &mut ClusterState, node: &NodeName, seen: &Observed) {
+    let deployment = state.deployments.get(&seen.deployment);
+    let mut pairs = deployment
+        .into_iter()
+        .flat_map(|deployment| &deployment.sync_pairs);
+    let Some((volume, _)) = pairs.find(|(_, pair)| pair.has_replica(&seen.replica)) else {
+        return;
+    };
+
+    let mut draft = PairDraft::of(state, &seen.deployment, volume);
+    let Some(replica) = draft.pair.replica.as_mut().filter(|own| own.node == *node) else {
+        return;
+    };
+    Arc::make_mut(replica)
+        .observed
+        .clone_from(&seen.observation);
+
+    if has_exited(replica) && !draft.pair.is_synchronous() {
+        let has_crashed_by_itself = !seen.observation.is_stopped_by_boot();
+        draft.fail(
+            state,
+            &format!("the standby on {node} has failed: {}", reason(seen)),
+        );
+        if has_crashed_by_itself && seen.observation.container_id.is_some() {
+            draft.set_data(StandbyData::Unusable);
+        }
+    }
+    draft.store(state);
+}
+
+fn reason(seen: &Observed) -> String {
+    let lines = &seen.last_lines[seen.last_lines.len().saturating_sub(REASON_LINES)..];
+    let cause = seen
+        .observation
+        .cause
+        .iter()
+        .map(|cause| cause.message.as_str());
+
+    Vec::from_iter(cause.chain(lines.iter().map(|line| line.text.trim()))).join("; ")
+}
+
+/// Gives the standby a container of the primary's revision, or of the one that an update waits for.
+fn place_standby(state: &mut ClusterState, draft: &mut PairDraft) -> Result<(), Error> {
+    let name = &draft.deployment;
+    let deployment = Arc::clone(&state.deployments[name]);
+    let primary = deployment.primary_of(&draft.pair).ok_or_else(outdated)?;
+    let node = &draft.pair.standby.as_ref().ok_or_else(outdated)?.node;
+
+    let service = &primary.service;
+    let revision = match draft.pair.update {
+        Some(request) if !request.has_failed => deployment.current,
+        _ => primary.revision,
+    };
+    let spec = deployment.revisions[&revision]
+        .spec
+        .services
+        .get(service)
+        .ok_or_else(outdated)?;
+
+    let counters = &mut Arc::make_mut(&mut state.deployments[name]).counters;
+    let number = counters.entry(service.clone()).or_default();
+    *number += 1;
+    let id = (
+        ReplicaId::new(format!("{name}-{service}-{number}")),
+        *number,
+    );
+
+    let mut replica = Replica::placed(id, (name, revision), (service, spec), node, state.clock);
+    let keeper = AddressKeeper {
+        deployment: name.clone(),
+        service: service.clone(),
+        node: node.clone(),
+    };
+    let networks = spec.networks.keys().cloned();
+    replica.addresses =
+        addresses::allocate(state, &keeper, networks, &BTreeMap::new(), &replica.id)?;
+    replica.began_as_standby = true;
+
+    draft.pair.replica = Some(Arc::new(replica));
+    Ok(())
+}
