@@ -7,7 +7,7 @@ check/rustic: deps
 #: Run the commands of the guides that no other test runs
 check/guides: deps
 	$(CARGO) test --workspace --test integration -- --ignored --test-threads 3 \
-		long::guides:: long::postgres_changes::
+		long::guides:: long::postgres_changes:: long::postgres_faults::
 
 #: Move running compose stacks in and out (APP=rabbitmq for one)
 check/moves: apps-root build $(JACO_COMPOSE)

@@ -23,7 +23,7 @@ const IMAGE_SCRIPT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../jaco-bin/tests/postgres/image.sh"
 );
-const TIMEOUT: Duration = Duration::from_secs(400);
+const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Connects again after each failure, and commits fifty times a second.
 const CLIENT: &str = r#"while :; do
@@ -75,14 +75,15 @@ pub fn deploy(bed: &Bed, project: &Project, image: &str) -> Result<()> {
 /// and the standby, and then the others.
 pub fn await_pair(bed: &Bed) -> Result<Vec<&Host>> {
     poll_ok(TIMEOUT, "the standby is synchronous", || {
-        let nodes = bed.host(1).jaco_text(&["node", "list"])?;
-        ensure!(
-            nodes.matches(" ready ").count() == bed.hosts().len(),
-            "{nodes}"
-        );
+        let list = bed.host(1).jaco_json(&["node", "list"])?;
+        let mut nodes = list["nodes"].as_array().into_iter().flatten();
+        ensure!(nodes.all(|node| node["status"] == "ready"), "{list}");
 
         let status = bed.host(1).jaco_json(&["volume", "status"])?;
-        let row = &status["volumes"][0];
+        let mut rows = status["volumes"].as_array().into_iter().flatten();
+        let row = rows
+            .find(|row| row["sync"].is_object())
+            .context("no volume has one")?;
         let sync = &row["sync"];
         ensure!(
             sync["is_synchronous"] == true && sync["is_taking_over"] == false,

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use jaco_testkit::bed::Host;
+use jaco_testkit::postgres_pair::{await_pair, push_official_image};
 
 use crate::support::bed;
 use crate::support::operator::operate;
@@ -100,6 +101,25 @@ fn nginx_with_php_fpm() {
 #[ignore = "needs a Debian root: make test-apps"]
 fn django_with_celery_behind_nginx() {
     go_through_life("django");
+}
+
+#[test]
+#[ignore = "needs a Debian root: make test-apps"]
+fn django_outlives_the_host_of_its_database() {
+    let bed = bed("djangosync", 3);
+    bed.form_cluster().unwrap();
+    let mut stack = Stack::new(&bed, "django");
+    push_official_image(&bed, "15", "postgres:15").unwrap();
+    stack.add_files("updates/synchronous");
+    stack.deploy().unwrap();
+    stack.prepare();
+
+    if await_pair(&bed).unwrap()[0].index() == 1 {
+        stack.jaco(&["volume", "move", "django/postgres"]).unwrap();
+    }
+    let primary = await_pair(&bed).unwrap()[0];
+    lose(&mut stack, primary, Step::DatabaseHostLoss, true);
+    stack.finish();
 }
 
 #[test]

@@ -13,6 +13,7 @@ use crate::cluster::queries::lineage::{has_distinct_replicas, has_identity};
 use crate::cluster::queries::service_names::{DOMAIN, is_on, offered_now, short_name};
 use crate::cluster::queries::stranded::is_avoided;
 use crate::cluster::state::ClusterState;
+use crate::cluster::sync_pair::SyncPhase;
 use crate::id::{DeploymentName, NetworkName, NodeName, ServiceName};
 use crate::ingress::previews::PreviewClients;
 use crate::ingress::trust::TrustedPeers;
@@ -351,6 +352,16 @@ impl Zone {
                 && !is_avoided(state, deployment, replica)
                 && !canaries.contains(&replica.id);
             zone.add(deployment, replica, network, is_named);
+        }
+
+        // A connection to a standby waits until that has taken over, whereas a lookup would fail.
+        for pair in deployment.sync_pairs.values() {
+            let is_next = pair.phase >= SyncPhase::SwitchingOver;
+            if let Some(standby) = pair.replica.as_ref().filter(|_| is_next)
+                && !served.contains(&standby.service)
+            {
+                zone.add(deployment, standby, network, true);
+            }
         }
 
         zone.add_lasting_names(state, deployment, network);

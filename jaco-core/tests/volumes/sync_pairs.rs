@@ -19,6 +19,7 @@ use jaco_testkit::builders::{Cluster, capacity};
 
 use crate::support::copies::{VOLUME, find, report, transfer, volume, wait, wanted};
 use crate::support::shop::{apply, command, lose, observe, only, refusal, restart, running, scale};
+use crate::support::{Project, lines};
 
 pub(super) const SYNC: &str = "backup: off\nvolumes: {db: {standby: sync}}\n";
 pub(super) const POSTGRES: &str = "
@@ -281,6 +282,7 @@ fn update_and_restart_replace_the_standby_first() {
         restart("db"),
     ] {
         let (mut cluster, primary, old) = paired();
+        wait(&mut cluster, 1);
         cluster.must(change);
         advance(&mut cluster, 3);
         assert!(only(&cluster, "db").is_serving() && only(&cluster, "db").id == primary.id);
@@ -417,4 +419,74 @@ fn cluster_of_two_reports_why_it_has_no_standby() {
 
     assert_eq!(pair(&cluster).standby, None);
     assert!(findings(&cluster).contains("needs a cluster of 3 nodes"));
+}
+
+#[test]
+fn service_that_cannot_have_a_standby_is_refused() {
+    let refusal = |settings: &str, compose: &str| {
+        let settings = format!("deployment: shop\n{settings}");
+        lines(&Project::default().resolve(&settings, compose).report)
+    };
+
+    for (old, new, reason) in [
+        ("17.1", "13", "14 or later"),
+        (
+            "/var/lib/postgresql/data",
+            "/data",
+            "the data of a PostgreSQL",
+        ),
+        ("data']", "data', '/cache']", "also has the volume"),
+        (
+            "    image",
+            "    entrypoint: start\n    image",
+            "the entrypoint",
+        ),
+        (
+            "    image",
+            "    command: -c fsync=OFF\n    image",
+            "fsync=OFF",
+        ),
+        (
+            "    image",
+            "    command: --synchronous-commit=local\n    image",
+            "synchronous_commit",
+        ),
+        (
+            "    image",
+            "    command: -csynchronous_standby_names=*\n    image",
+            "standby_names",
+        ),
+        (
+            "    image",
+            "    deploy: {replicas: 2}\n    image",
+            "single replica",
+        ),
+        (
+            "    image",
+            "    network_mode: none\n    image",
+            "network_mode",
+        ),
+        (
+            "    image",
+            "    post_start: [{command: x}]\n    image",
+            "post_start",
+        ),
+        (
+            "{POSTGRES",
+            "{POSTGRES_INITDB_WALDIR: /wal, POSTGRES",
+            "WALDIR",
+        ),
+        (
+            "services:",
+            "services:\n  x: {image: x, volumes: ['db:/db:ro']}",
+            "exactly one",
+        ),
+    ] {
+        let message = refusal(SYNC, &POSTGRES.replace(old, new));
+        assert!(message.contains(reason), "{new}: {message}");
+    }
+    assert!(refusal("standby: sync", POSTGRES).contains("move it below volumes"));
+    assert!(
+        refusal(&SYNC.replace("sync", "sync, promote_after: 1m"), POSTGRES).contains("at once")
+    );
 }

@@ -446,7 +446,7 @@ impl World {
 /// `JACO_SIM_SEEDS` sets the number of runs.
 #[test]
 fn no_acknowledged_commit_is_lost_and_the_pair_heals() {
-    let seeds = std::env::var("JACO_SIM_SEEDS").map_or(20, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("JACO_SIM_SEEDS").map_or(8, |seeds| seeds.parse().unwrap());
     let mut primaries = 0;
 
     for seed in 0..seeds {

@@ -169,8 +169,16 @@ fn routes(spec: &DeploymentSpec) -> ItemsByName {
 
 fn policies(spec: &DeploymentSpec) -> ItemsByName {
     let keys = spec.volumes.keys();
-    keys.filter_map(|key| Some((key.clone(), fields(spec.policy(key)?))))
-        .collect()
+    keys.filter_map(|key| {
+        let mut fields = fields(spec.policy(key)?);
+
+        // These all come from the key `standby`.
+        let parts = ["standby", "is_standby_implied", "is_synchronous"];
+        let standby = Value::from_iter(parts.map(|part| fields.remove(part)));
+        fields.insert("standby".to_owned(), standby);
+        Some((key.clone(), fields))
+    })
+    .collect()
 }
 
 fn ports(spec: &DeploymentSpec) -> ItemsByName {

@@ -14,6 +14,7 @@ use crate::id::{DeploymentName, NodeName};
 use crate::network::decide::addresses;
 use crate::time::Timestamp;
 
+const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(20));
 /// An attempt may copy the entire database, so repeated failures slow down.
 const ATTEMPT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 
@@ -93,10 +94,15 @@ impl PairDraft {
 
     /// Ends the attempt, and delays the next one.
     pub(super) fn fail(&mut self, state: &mut ClusterState, reason: &str) {
+        let backoff = if self.pair.phase > SyncPhase::Preparing {
+            ATTEMPT_BACKOFF
+        } else {
+            CHECK_BACKOFF
+        };
         self.rest(state);
 
         let last = self.pair.failure.as_ref();
-        self.pair.failure = Some(failure(last, reason, ATTEMPT_BACKOFF, state.clock));
+        self.pair.failure = Some(failure(last, reason, backoff, state.clock));
         if let Some(request) = &mut self.pair.update {
             request.has_failed = true;
         }

@@ -122,6 +122,7 @@ pub struct PrimaryWatch {
     owing: Option<(Option<u64>, Duration)>,
     /// The position that the primary is writing at, and the number of readings that have shown it.
     flushing: (u64, u32),
+    configured_at: Option<Duration>,
     lag_reported_at: Option<Duration>,
 }
 
@@ -153,6 +154,11 @@ impl PrimaryWatch {
         }
 
         if !reading.is_waiting {
+            // The server reads a new setting shortly after the signal.
+            let since = *self.configured_at.get_or_insert(now);
+            if pair.phase == SyncPhase::Joining && now < since + STALL_LIMIT {
+                return PairStep::Wait;
+            }
             return fail("another setting overrides synchronous_standby_names; remove it");
         }
         if let Some(reason) = self.delay(reading, now) {

@@ -90,7 +90,9 @@ impl<'a> PairAgent<'a> {
 
     pub(super) async fn report(&mut self, attempt: u64, event: SyncEvent) {
         let replica = &self.own.replica;
-        tracing::info!(subsystem = "runtime", %replica, ?event, "standby event");
+        if !matches!(event, SyncEvent::Prepared(_)) {
+            tracing::info!(subsystem = "runtime", %replica, ?event, "standby event");
+        }
 
         self.services.report(&self.own.volume, attempt, event).await;
     }

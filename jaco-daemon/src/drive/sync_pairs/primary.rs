@@ -63,7 +63,9 @@ impl Primary<'_> {
         if std::mem::replace(&mut self.attempt, pair.attempt) != pair.attempt {
             self.watch = PrimaryWatch::default();
         }
-        self.configure(pair).await?;
+        if pair.phase != SyncPhase::Preparing {
+            self.configure(pair).await?;
+        }
 
         let event = match pair.phase {
             SyncPhase::Resting | SyncPhase::SwitchingOver | SyncPhase::FailingOver => {
@@ -76,7 +78,7 @@ impl Primary<'_> {
                 self.agent.recover(removed);
                 Some(SyncEvent::Ended)
             }
-            SyncPhase::Preparing => self.prepare().await.unwrap_or_else(|error| {
+            SyncPhase::Preparing => self.prepare(pair).await.unwrap_or_else(|error| {
                 self.agent.session = None;
                 Some(SyncEvent::Failed(error.to_string()))
             }),
@@ -114,7 +116,9 @@ impl Primary<'_> {
     }
 
     /// Admits a standby. Returns no event while the server starts.
-    async fn prepare(&mut self) -> Result<Option<SyncEvent>, CopyError> {
+    async fn prepare(&mut self, pair: &SyncPair) -> Result<Option<SyncEvent>, CopyError> {
+        self.configure(pair).await?;
+
         let services = self.agent.services;
         if !self.agent.server.prepare(&self.agent.own.target).await? {
             return Ok(None);

@@ -31,7 +31,8 @@ rewind() {
 }
 
 require_room() {
-    needed=$(run_psql "$primary" -c 'SELECT sum(pg_database_size(oid))::int8 / 1024 FROM pg_database')
+    needed=$(run_psql "$primary" \
+        -c 'SELECT sum(pg_database_size(oid))::int8 / 1024 FROM pg_database')
     room=$(df -Pk "$PGDATA" | awk 'END { printf "%.0f", $4 - $2 / 10 }')
     [ "$needed" -le "$room" ] ||
         fail "a copy needs $((needed / 1024)) MiB, and must leave a tenth of the disk free"

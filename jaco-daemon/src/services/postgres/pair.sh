@@ -29,23 +29,26 @@ check_server() {
     ! as_server test -L "$PGDATA/pg_wal" || fail "pg_wal is a link to another folder"
 
     # Only PGDATA is replicated, and the volume of a former standby is deleted.
-    other=$(find "$1" -mindepth 1 '(' -path "$PGDATA" -o -name '.*' -o -name '*.before-upgrade' ')' \
+    other=$(find "$1" -mindepth 1 \
+        '(' -path "$PGDATA" -o -name '.*' -o -name '*.before-upgrade' ')' \
         -prune -o -type f -print 2>/dev/null | head -n 1)
-    [ "$1" = "$PGDATA" ] || [ -z "$other" ] || fail "the standby would lack $other; remove that file"
+    [ "$1" = "$PGDATA" ] || [ -z "$other" ] ||
+        fail "the standby would lack $other; remove that file"
 
-    problem=$(run_psql --set "data=$PGDATA" <<'END'
+    problem=$(run_psql --set "data=$PGDATA" <<'SQL'
 SELECT CASE
     WHEN current_setting('data_directory') <> rtrim(:'data', '/')
         THEN 'data_directory is not PGDATA'
     WHEN EXISTS (SELECT FROM pg_tablespace WHERE oid >= 16384) THEN 'the server has a tablespace'
     ELSE (
         SELECT format('%s is %L; remove that setting', name, reset_val) FROM pg_settings
-        WHERE (name, reset_val) IN (('wal_level', 'minimal'), ('hot_standby', 'off'), ('fsync', 'off'))
+        WHERE (name, reset_val)
+                IN (('wal_level', 'minimal'), ('hot_standby', 'off'), ('fsync', 'off'))
             OR name = 'max_wal_senders' AND reset_val::int < 3
             OR name = 'synchronous_standby_names' AND reset_val !~ '^(jaco_standby_[0-9]+)?$'
         LIMIT 1)
 END
-END
+SQL
     )
     [ -z "$problem" ] || fail "$problem"
 

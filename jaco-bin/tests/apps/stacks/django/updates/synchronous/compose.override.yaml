@@ -1,0 +1,3 @@
+services:
+  postgres:
+    image: ${REGISTRY}/postgres:15
