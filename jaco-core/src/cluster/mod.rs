@@ -31,6 +31,7 @@ pub(crate) mod commit_log;
 pub(crate) mod consensus;
 pub mod console_logins;
 pub mod copy_delays;
+pub mod copy_failure;
 pub mod crash;
 pub(crate) mod deleted;
 pub mod deployment;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::copy_failure::BackupFailure;
 use super::replica::Replica;
-use super::volume_copies::BackupFailure;
 use crate::id::{NodeName, ReplicaId};
 use crate::time::Timestamp;
 
@@ -46,7 +46,7 @@ pub struct SyncPair {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SyncPhase {
-    /// No standby runs.
+    /// The primary runs without a standby.
     #[default]
     Resting,
     /// The primary removes the standby's login, because the files no longer ask for one.

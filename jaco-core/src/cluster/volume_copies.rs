@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::destination::Destination;
 use super::copy_delays::{CopyDelay, CopyPurpose};
+use super::copy_failure::BackupFailure;
 use super::migrations::MigrationMarks;
 use super::restore_options::RestoreOptions;
 use super::rows::rows;
@@ -74,18 +75,6 @@ pub struct CopyRecord {
     pub arrival: Option<Arrival>,
     /// The id of the latest abandoned transfer, with the reason.
     pub abandoned: Option<(u64, String)>,
-}
-
-/// A failure to take a copy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupFailure {
-    pub reason: String,
-    /// The number of consecutive failures.
-    pub attempts: u32,
-    pub next_attempt_at: Timestamp,
-    /// True if a standby copy was damaged on its node, and is being sent again.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_damage: bool,
 }
 
 /// The contents of a volume at one moment, stored in a repository.

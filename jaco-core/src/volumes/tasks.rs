@@ -9,12 +9,13 @@ use super::wal_archive;
 use crate::access::host_rights::check_shared_network;
 use crate::cluster::ClusterState;
 use crate::cluster::copy_delays::CopyPurpose;
+use crate::cluster::copy_failure::BackupFailure;
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState, RevisionCause};
 use crate::cluster::engine::VolumeCheck;
 use crate::cluster::queries::lost_volumes::is_missing;
 use crate::cluster::queries::volume_users::mounts_volume;
 use crate::cluster::volume_copies::{
-    BackupFailure, CopyEvent, CopyKind, CopyRecord, Transfer, TransferStage, VolumeSnapshot,
+    CopyEvent, CopyKind, CopyRecord, Transfer, TransferStage, VolumeSnapshot,
 };
 use crate::cluster::volumes::{InstanceState, VolumeId};
 use crate::cluster::wal_archive::WalBase;

@@ -1,7 +1,7 @@
 //! Simulates a synchronous pair under faults, with the real decisions and a model of PostgreSQL.
 //!
-//! Nodes act on stale states, and their reports arrive late, out of order or never. Clients write to
-//! every server that has ever been a primary. The volume's node must have each acknowledged commit.
+//! Nodes act on stale states, and their reports arrive late, out of order or never. Clients write
+//! to every former primary too. The volume's node must have each acknowledged commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -63,7 +63,7 @@ struct World {
     in_flight: Vec<Command>,
     primaries: BTreeSet<ReplicaId>,
     acknowledged: BTreeSet<u64>,
-    /// False to simulate a primary that gives up waiting by itself.
+    /// False to simulate a primary that stops waiting by itself.
     is_fenced: bool,
     step: u64,
 }

@@ -291,7 +291,7 @@ impl Host {
         self.kill_engine()
     }
 
-    /// Undoes [`Self::power_off`].
+    /// Starts the host again after [`Self::power_off`].
     pub fn power_on(&self) -> Result<()> {
         self.link_up()?;
         self.start_engine()?;

@@ -36,12 +36,12 @@ impl VolumeDisk {
         Ok(disk)
     }
 
-    /// Makes all writes hang until [`Self::thaw`].
+    /// Blocks all writes until [`Self::thaw`].
     pub fn freeze(&self) -> Result<()> {
         run(Command::new("fsfreeze").arg("--freeze").arg(&self.0))
     }
 
-    /// Lets writes continue, if they hang.
+    /// Resumes writes, if they are blocked.
     pub fn thaw(&self) {
         drop(run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.0)));
     }

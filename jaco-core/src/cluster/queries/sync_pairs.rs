@@ -15,7 +15,7 @@ use crate::manifest::spec::ServiceSpec;
 /// The state of the container that an attempt has as its primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PrimaryState {
-    /// It runs, but may have been told to stop.
+    /// It runs, but may be stopping.
     Running,
     /// It has exited by itself, on a node that can start it again.
     Crashed,

@@ -90,7 +90,7 @@ impl DesiredReplica {
         pair.is_some_and(|(_, pair)| pair.is_synchronous() && !pair.has_replica(&self.replica.id))
     }
 
-    /// Returns true for a standby whose volume is still mounted by a container that is being removed.
+    /// Returns true for a standby whose volume is still mounted by a stopping container.
     fn awaits_predecessor(&self, observed: &[ObservedContainer]) -> bool {
         let id = self.replica.id.as_str();
         let stem = |id: &str| id.rsplit_once('-').map(|(stem, _)| stem.to_owned());

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use crate::backoff::Backoff;
+use crate::cluster::copy_failure::BackupFailure;
 use crate::cluster::state::ClusterState;
-use crate::cluster::volume_copies::{BackupFailure, CopyRecord, TransferKind};
+use crate::cluster::volume_copies::{CopyRecord, TransferKind};
 use crate::cluster::wal_archive::WalArchive;
 use crate::error::{Error, ErrorCode, ErrorKind};
 use crate::id::DeploymentName;

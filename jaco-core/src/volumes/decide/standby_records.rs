@@ -108,7 +108,7 @@ impl PairDraft {
         }
     }
 
-    /// Ends the attempt, and gives up the standby's data. It is deleted only if `is_spare`.
+    /// Ends the attempt, and abandons the standby's data. It is deleted only if `is_spare`.
     pub(super) fn release_standby(&mut self, state: &mut ClusterState, is_spare: bool) {
         self.rest(state);
         let Some(standby) = self.pair.standby.take() else {

@@ -146,7 +146,7 @@ fn advance(state: &mut ClusterState, draft: &mut PairDraft) -> bool {
     draft.pair.phase != SyncPhase::Resting || begin_attempt(state, draft)
 }
 
-/// Drops the request of an update that no longer waits, and fails one that has waited too long.
+/// Drops the request of an update that no longer waits, or fails it after too long a wait.
 fn review_request(state: &ClusterState, deployment: &Deployment, draft: &mut PairDraft) {
     let server = deployment.server_on(&draft.volume);
     let is_waiting = server.is_some_and(|server| deployment.can_switch_over(server, &draft.volume));

@@ -20,7 +20,7 @@ use crate::network::decide::addresses;
 /// The number of a failed standby's last log lines that become the reason.
 const REASON_LINES: usize = 3;
 
-/// Applies an event of the node in `id`. Rejects one that another has overtaken: of a primary that
+/// Applies an event of the node in `id`. Rejects an overtaken event: of a primary that
 /// asks to continue alone and a standby that has been promoted, only the first succeeds.
 pub(super) fn apply(
     state: &mut ClusterState,
@@ -137,7 +137,7 @@ fn reason(seen: &Observed) -> String {
     Vec::from_iter(cause.chain(lines.iter().map(|line| line.text.trim()))).join("; ")
 }
 
-/// Gives the standby a container of the primary's revision, or of the one that an update waits for.
+/// Creates the standby's container, of the primary's revision or that of a waiting update.
 fn place_standby(state: &mut ClusterState, draft: &mut PairDraft) -> Result<(), Error> {
     let name = &draft.deployment;
     let deployment = Arc::clone(&state.deployments[name]);

@@ -1,4 +1,4 @@
-//! Makes a synchronous standby the primary, and its node the holder of the volume.
+//! The takeover: a synchronous standby becomes the primary, and its node holds the volume.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::cluster::volume_copies::{Arrival, TransferKind, TransferStage};
 use crate::cluster::volumes::InstanceState;
 use crate::id::{Identity, NodeName};
 
-/// Lets the standby's container, which has been promoted, continue as the service's replica.
+/// Records the standby's promoted container as the service's replica.
 pub(super) fn with_container(state: &mut ClusterState, draft: &mut PairDraft) {
     let Some(standby) = draft.pair.replica.take() else {
         return;

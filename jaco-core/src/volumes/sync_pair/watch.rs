@@ -14,7 +14,7 @@ use crate::volumes::wal_archive::may_keep;
 pub const READ_INTERVAL: Duration = Duration::from_millis(400);
 /// The time for which commits wait for a standby that has no connection.
 const ABSENCE_LIMIT: Duration = Duration::from_secs(1);
-/// The time for which they wait for one that confirms nothing.
+/// The time for which commits wait for a standby that confirms nothing.
 const STALL_LIMIT: Duration = Duration::from_secs(3);
 /// The number of consecutive readings, about ten seconds, after which a write counts as hung. A
 /// time would also pass while the container is paused for a backup.

@@ -82,7 +82,7 @@ impl<'a> PairAgent<'a> {
         outcome
             .inspect_err(|error| {
                 let replica = &self.own.replica;
-                tracing::debug!(subsystem = "runtime", %replica, %error, "failed to reach PostgreSQL");
+                tracing::debug!(subsystem = "runtime", %replica, %error, "failed to connect");
                 self.session = None;
             })
             .ok()

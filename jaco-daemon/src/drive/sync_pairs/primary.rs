@@ -1,4 +1,4 @@
-//! Makes a primary wait for its standby exactly while the state asks for that, and reports on both.
+//! Keeps a primary's wait for its standby in line with the state, and reports on both.
 
 use std::convert::Infallible;
 

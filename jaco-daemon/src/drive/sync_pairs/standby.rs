@@ -39,7 +39,8 @@ pub(super) async fn run(mut agent: PairAgent<'_>) -> Infallible {
                 Some(SyncPhase::Synchronous | SyncPhase::Checkpointing)
             ) && let Err(error) = server.copy_settings().await
             {
-                tracing::warn!(subsystem = "runtime", replica = %own.replica, %error, "failed to copy settings");
+                let replica = &own.replica;
+                tracing::warn!(subsystem = "runtime", %replica, %error, "failed to copy settings");
             }
             rest(known, SETTINGS_INTERVAL).await;
         }

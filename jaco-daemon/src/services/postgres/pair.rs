@@ -44,7 +44,7 @@ impl PairServer<'_> {
         Ok(self.run(&["prepare", volume]).await?.is_some())
     }
 
-    /// Makes a primary's commits wait for the standby of this name, or for none.
+    /// Sets the name of the standby for which a primary's commits wait, if any.
     pub(crate) async fn configure(
         self,
         awaited: Option<&str>,
