@@ -80,7 +80,7 @@ life() {
     jaco deploy
     add 1
     eventually prints '^0$' sql -c "SELECT count(*) FROM pg_roles WHERE rolname = 'jaco_standby'"
-    eventually prints '^1$' eval "jaco volume list shop | grep -c ' db '"
+    eventually prints '^1$' eval "jaco volume list shop | grep -c '^shop/db '"
     [[ $(started_at) == "$before" ]]
 }
 
