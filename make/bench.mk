@@ -28,7 +28,7 @@ bench/backup: deps release
 bench/pause: deps release
 	@JACO_BIN_DIR=$(or $(JACO_BIN_DIR),$(CURDIR)/$(RELEASE)) $(BENCH) pause
 
-#: The cost of PostgreSQL's archived log, and a restore to a time compared with pgBackRest
+#: PostgreSQL's failover compared with Patroni, and a restore to a time with pgBackRest
 bench/postgres: deps release
 	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) postgres
 

@@ -139,6 +139,7 @@ impl Ours {
             proxy_protocol: false,
             is_local: false,
             upstreams,
+            hold: None,
         };
         table.domains.insert(Domain::from(PLAIN), vec![plain]);
         table.ports.insert((self.tcp, Protocol::Tcp), port);

@@ -4,11 +4,15 @@ use std::cell::{Cell, RefCell};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::{ArcSwap, Cache};
 use hyper::header::HeaderValue;
 use hyper::http::Extensions;
+use jaco_core::id::DeploymentName;
+use jaco_core::ingress::RouteTable;
 use tokio::sync::{OnceCell, watch};
+use tokio::time::{Instant, timeout_at};
 
 use super::limits::IngressLimits;
 use super::pacing::Pacing;
@@ -79,6 +83,34 @@ impl WorkerContext {
     /// Returns the current table. Does not write to shared memory unless the table has changed.
     pub(crate) fn table(&self) -> Arc<Table> {
         Arc::clone(self.table.borrow_mut().load())
+    }
+
+    /// Returns the first table that no longer holds a client, or the newest one after `limit`.
+    /// Does not wait if too many clients of the deployment are held.
+    pub(crate) async fn hold(
+        &self,
+        deployment: &DeploymentName,
+        limit: Duration,
+        is_held: impl Fn(&RouteTable) -> bool,
+    ) -> Arc<Table> {
+        let deadline = Instant::now() + limit;
+        let Some(_counted) = self.shared.held.enter(deployment) else {
+            return self.table();
+        };
+
+        loop {
+            // Subscribe before reading the table, so that no change is missed.
+            let published = self.shared.published.notified();
+            let table = self.table();
+            if !is_held(&table.routes) {
+                return table;
+            }
+
+            drop(table);
+            if timeout_at(deadline, published).await.is_err() {
+                return self.table();
+            }
+        }
     }
 
     /// Returns the value of `X-Forwarded-Port`.

@@ -110,6 +110,32 @@ fn large_transfers_arrive_intact() {
 }
 
 #[test]
+fn takeover_closes_old_connections_and_holds_new_ones() {
+    let (primary, standby) = (echo("primary"), echo("standby"));
+    let published = Published::new(&[primary.address]);
+    let mut old = published.client();
+    assert_eq!(old.line().unwrap(), "primary");
+
+    published.rig.change(|table| {
+        let mut held = port(&[]);
+        held.hold = Some(Duration::from_secs(60));
+        table.ports.insert(tcp(published.port), held);
+    });
+    let mut new = published.client();
+    old.send("still open\n");
+    assert_eq!(old.line().unwrap(), "still open");
+
+    published.rig.change(|table| {
+        table.former_primaries.insert(Ipv4Addr::LOCALHOST);
+        table
+            .ports
+            .insert(tcp(published.port), port(&[standby.address]));
+    });
+    assert_eq!(old.rest(), b"");
+    assert_eq!(new.line().unwrap(), "standby");
+}
+
+#[test]
 fn idle_tcp_connection_is_closed() {
     let limits = IngressLimits {
         tcp_idle: Duration::from_millis(500),

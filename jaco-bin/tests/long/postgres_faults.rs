@@ -16,7 +16,7 @@ use jaco_testkit::soak::Random;
 
 use crate::support::bed;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum HostFault {
     PowerLoss,
     Partition,
@@ -113,6 +113,24 @@ impl FaultedPair {
         }
     }
 
+    /// Applies a fault to the primary, and waits until the clients on the other hosts commit again.
+    fn outlast(&self, fault: HostFault, hosts: &[&Host]) -> Result<()> {
+        let client = |role: usize| &self.clients[hosts[role].index() - 1];
+        let before = client(2).await_commit(Instant::now(), None)?;
+
+        self.inject(fault, hosts, 0)?;
+        let since = Instant::now();
+        if fault == HostFault::PairCut {
+            sleep(Duration::from_secs(1));
+            client(2).await_commit(Instant::now(), None)?;
+        } else {
+            client(1).await_commit(since, Some(&before.server))?;
+            client(2).await_commit(since, Some(&before.server))?;
+        }
+        println!("commits have resumed after {:.1?}", since.elapsed());
+        Ok(())
+    }
+
     fn repair(&self, fault: HostFault, host: &Host) -> Result<()> {
         match fault {
             HostFault::PowerLoss => return host.power_on(),
@@ -184,7 +202,8 @@ fn no_fault_loses_a_commit_or_leaves_two_primaries() {
     for round in 0..setting("JACO_SOAK_ROUNDS", FAULTS.len()) {
         let hosts = await_pair(&pair.bed).unwrap();
 
-        // Most faults hit the primary. After the first pass, every third has a second fault.
+        // The first pass hits the primary until commits resume. Later faults last for a random
+        // time, most hit the primary, and every third has a second one.
         let is_first_pass = round < FAULTS.len();
         let role = if is_first_pass {
             0
@@ -201,6 +220,10 @@ fn no_fault_loses_a_commit_or_leaves_two_primaries() {
 
         println!("round {round}: {faults:?}");
         for (fault, role) in &faults {
+            if is_first_pass {
+                pair.outlast(*fault, &hosts).unwrap();
+                continue;
+            }
             pair.inject(*fault, &hosts, *role).unwrap();
             let is_slow = matches!(fault, HostFault::FrozenDisk | HostFault::FrozenEngine);
             let millis = dice.below(if is_slow { 20_000 } else { 9_000 });

@@ -20,11 +20,11 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use route_rules::RoutePolicy;
+use route_rules::{ROLLOUT_HOLD, RoutePolicy};
 use upstreams::{DeploymentUpstreams, Frontend};
 
 use self::previews::PreviewLogin;
@@ -89,6 +89,8 @@ pub struct RouteTable {
     /// The addresses of the members' hosts. Traffic of their containers reaches other nodes from
     /// these addresses, so they are never trusted as load balancers.
     pub members: BTreeSet<IpAddr>,
+    /// The addresses of databases that a standby has replaced. Connections to them are closed.
+    pub former_primaries: BTreeSet<Ipv4Addr>,
 }
 
 /// An HTTP route of a domain.
@@ -161,6 +163,8 @@ pub struct PortRoute {
     /// True if the port is opened only on this node's loopback address.
     pub is_local: bool,
     pub upstreams: Arc<Vec<Upstream>>,
+    /// Maximum time for which a new connection waits, while a standby takes over.
+    pub hold: Option<Duration>,
 }
 
 /// The requests and connections in progress from one node to one replica.
@@ -300,6 +304,7 @@ pub fn table(state: &ClusterState, node: &NodeName) -> RouteTable {
     let mut table = RouteTable::default();
     let members = state.nodes.values().flat_map(|node| node.addresses());
     table.members = members.map(|address| address.to_canonical()).collect();
+    table.former_primaries = state.former_primaries();
     for deployment in state
         .deployments
         .values()
@@ -602,13 +607,16 @@ fn add_ports(
         let runs_here = deployment
             .replicas_of(name)
             .any(|replica| replica.node == *node);
+        let hold = deployment.is_taking_over(name).then_some(ROLLOUT_HOLD);
 
         for port in &service.ports {
             let frontend = Frontend::Port(port.host, port.protocol);
             let exposed =
                 |all| outgoing::without_unexposed(deployment, name, Opening::Port(port), all);
             let mut serving = exposed(upstreams.behind(frontend, (name, port.container)));
-            if serving.is_empty() {
+            if hold.is_some() {
+                serving = Arc::default();
+            } else if serving.is_empty() {
                 serving = exposed(upstreams.on_silent_nodes(frontend, (name, port.container)));
             }
 
@@ -625,6 +633,7 @@ fn add_ports(
                 proxy_protocol: port.proxy_protocol,
                 is_local: port.is_local,
                 upstreams: serving,
+                hold,
             };
             table.ports.insert((port.host, port.protocol), route);
         }

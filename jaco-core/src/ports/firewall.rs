@@ -35,8 +35,7 @@ pub trait Firewall: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Makes the clients of these addresses send a packet on each connection, and routes that as a
-    /// new flow. Its receiver resets the connection, on which a client could wait for hours.
+    /// Resets the connections to these addresses, on which a client could wait for hours.
     async fn reset_connections(&self, _receivers: &BTreeSet<Ipv4Addr>) -> Result<(), HostError> {
         Ok(())
     }

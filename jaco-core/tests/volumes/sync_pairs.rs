@@ -103,6 +103,24 @@ fn findings(cluster: &Cluster) -> String {
 }
 
 #[test]
+fn published_port_holds_connections_during_a_takeover() {
+    let compose = POSTGRES.replace("    volumes:", "    ports: ['5432:5432']\n    volumes:");
+    let mut cluster = running(SYNC, &compose);
+    let (standby, primary) = (synchronize(&mut cluster), only(&cluster, "db"));
+    let table = |cluster: &Cluster| jaco_core::ingress::table(&cluster.state, &standby.node);
+
+    lose(&mut cluster, &primary.node);
+    let (_, held) = table(&cluster).ports.pop_first().unwrap();
+    assert!(held.hold.is_some() && held.upstreams.is_empty());
+
+    assert!(tell(&mut cluster, &standby.node, SyncEvent::Promoted));
+    let mut after = table(&cluster);
+    let (_, open) = after.ports.pop_first().unwrap();
+    assert_eq!((open.hold, &open.upstreams[0].replica), (None, &standby.id));
+    assert!(after.former_primaries.contains(&primary.address().unwrap()));
+}
+
+#[test]
 fn standby_takes_over_under_the_same_address() {
     let (mut cluster, primary, standby) = paired();
     assert!(!findings(&cluster).contains("one copy"));

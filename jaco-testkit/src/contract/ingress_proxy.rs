@@ -41,6 +41,7 @@ pub fn table(ports: &[u16]) -> Arc<RouteTable> {
         proxy_protocol: false,
         is_local: false,
         upstreams: Arc::new(vec![upstream]),
+        hold: None,
     };
     let mut table = RouteTable::default();
     for &port in ports {

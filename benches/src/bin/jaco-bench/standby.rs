@@ -1,4 +1,4 @@
-//! `make bench NAME=standby`: the failover and the switchover of a PostgreSQL with `standby: sync`,
+//! `make bench NAME=postgres`: the failover and the switchover of a database with `standby: sync`,
 //! compared with Patroni, and the rate of pgbench, compared with a pair that is set up by hand.
 //!
 //! A client commits every 20 ms, and connects again after a failure. A time is its longest gap.

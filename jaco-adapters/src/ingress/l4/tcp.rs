@@ -4,10 +4,11 @@ use std::future::{Future, poll_fn};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use jaco_core::ingress::{PortRoute, balance};
+use jaco_core::ingress::{PortRoute, RouteTable, balance};
 use jaco_core::manifest::spec::Protocol;
 use tokio::io::{AsyncWriteExt, copy_bidirectional_with_sizes};
 use tokio::net::TcpStream;
@@ -22,14 +23,14 @@ use crate::transport::connection_slots::LimitedStream;
 /// Size of the copy buffer for each direction of a connection.
 const COPY_BUFFER: usize = 32 * 1024;
 
-/// Serves one connection until both sides have closed it. Later table changes do not affect it.
+/// Serves one connection until both sides have closed it, or a standby has replaced its replica.
 pub(crate) async fn serve(
     context: Rc<WorkerContext>,
     client: LimitedStream<TcpStream>,
     peer: SocketAddr,
     port: u16,
 ) {
-    let table = context.table();
+    let table = table_after_hold(&context, port).await;
     let Some(route) = table.routes.ports.get(&(port, Protocol::Tcp)) else {
         return;
     };
@@ -41,7 +42,7 @@ pub(crate) async fn serve(
         .port_sources
         .as_ref()
         .and_then(|sources| sources.source_for((port, Protocol::Tcp), peer.ip()));
-    let Some((mut upstream, _upstream_use)) = connect(&context, &table, route, source).await else {
+    let Some((mut upstream, upstream_use)) = connect(&context, &table, route, source).await else {
         return;
     };
     if route.proxy_protocol {
@@ -55,7 +56,30 @@ pub(crate) async fn serve(
     }
     // A long-lived connection must not keep this table in memory.
     drop(table);
-    copy(client, upstream, context.limits.tcp_idle).await;
+    let copied = copy(client, upstream, context.limits.tcp_idle);
+    upstream_use.unless_severed(copied).await;
+}
+
+async fn table_after_hold(context: &WorkerContext, port: u16) -> Arc<Table> {
+    let key = (port, Protocol::Tcp);
+    let table = context.table();
+    let Some(PortRoute {
+        deployment,
+        hold: Some(limit),
+        ..
+    }) = table.routes.ports.get(&key)
+    else {
+        return table;
+    };
+
+    let is_held = |routes: &RouteTable| {
+        routes
+            .ports
+            .get(&key)
+            .is_some_and(|route| route.hold.is_some())
+    };
+    // The box keeps the task of an ordinary connection small.
+    Box::pin(context.hold(deployment, *limit, is_held)).await
 }
 
 /// Copies bytes in both directions until both sides have closed, or nothing was transferred for
@@ -101,7 +125,8 @@ async fn connect(
     let mut tried = Vec::new();
     while let Some(at) = balance::least_connections(upstreams, &tried, |u| table.load(u)) {
         let upstream_use = table.begin(&upstreams[at], UseKind::Connection);
-        match dial_from(source, upstreams[at].address, context.limits.connect).await {
+        let dialled = dial_from(source, upstreams[at].address, context.limits.connect);
+        match upstream_use.unless_severed(dialled).await? {
             Ok(stream) => return Some((stream, upstream_use)),
             Err(_) => upstream_use.eject(context.limits.ejection),
         }

@@ -13,10 +13,9 @@ use hyper::{Method, Response, StatusCode};
 use jaco_core::ingress::error_pages::HtmlPreference;
 use jaco_core::ingress::redirect::{self, RedirectedRequest};
 use jaco_core::ingress::route_rules::{RequestCheck, RoutePolicy, UpstreamChoice};
-use jaco_core::ingress::{Route, Upstream, cors};
+use jaco_core::ingress::{Route, RouteTable, Upstream, cors};
 use jaco_core::manifest::route_rules::BasicAuth;
 use jaco_core::ports::Clock;
-use tokio::time::{Instant, timeout_at};
 
 use super::connection::ClientConnection;
 use super::error::ProxyError;
@@ -175,29 +174,15 @@ impl RoutedRequest<'_> {
         Ok(Some(responses::redirect(location)))
     }
 
-    /// Returns the first table in which the route no longer holds this request, or the newest one
-    /// after `hold`. Does not wait if too many requests to the deployment are held.
-    pub(super) async fn hold(self, route: &Route, hold: Duration) -> Arc<Table> {
-        let (context, deadline) = (self.context, Instant::now() + hold);
-        let Some(_counted) = context.shared.held.enter(&route.deployment) else {
-            return context.table();
+    /// Returns the first table in which the route no longer holds this request.
+    pub(super) async fn hold(self, route: &Route, limit: Duration) -> Arc<Table> {
+        let is_held = |routes: &RouteTable| {
+            let route = routes.find(self.host, self.path);
+            let policy = route.and_then(|route| route.policy.as_ref());
+            policy.is_some_and(|policy| policy.hold_for(self.address).is_some())
         };
 
-        loop {
-            // Subscribe before reading the table, so that no change is missed.
-            let published = context.shared.published.notified();
-            let table = context.table();
-            let route = table.routes.find(self.host, self.path);
-            let policy = route.and_then(|route| route.policy.as_ref());
-            if policy.is_none_or(|policy| policy.hold_for(self.address).is_none()) {
-                return table;
-            }
-
-            drop(table);
-            if timeout_at(deadline, published).await.is_err() {
-                return context.table();
-            }
-        }
+        self.context.hold(&route.deployment, limit, is_held).await
     }
 
     /// Returns the response if this is a CORS preflight, and the route has rules for it.

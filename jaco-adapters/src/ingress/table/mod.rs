@@ -72,6 +72,12 @@ impl Table {
         };
         let upstreams = http.chain(ports).map(state).collect();
         let withdrawn = previous.withdrawn(&upstreams);
+        for state in &withdrawn {
+            if routes.former_primaries.contains(&state.ip) {
+                state.sever();
+            }
+        }
+
         let certificates = routes.certificates.iter().filter_map(|(domain, issued)| {
             let certificate = previous.opened(domain, issued).or_else(|| {
                 let opened = certificate::open(domain, issued, sealer);

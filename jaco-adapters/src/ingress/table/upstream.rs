@@ -1,5 +1,6 @@
 //! This node's state for one upstream address: its load and its protocol.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -8,10 +9,14 @@ use jaco_core::id::ReplicaId;
 use jaco_core::ingress::balance::UpstreamLoad;
 use jaco_core::ingress::protocol::{HTTP2_RETRY_AFTER, KnownProtocol};
 use jaco_core::ingress::{InFlight, Upstream};
+use tokio::sync::SetOnce;
 
 /// The state of an upstream, shared by the workers and carried over between tables.
 pub(super) struct UpstreamState {
     pub(super) replica: ReplicaId,
+    pub(super) ip: Ipv4Addr,
+    /// Set when the connections to the replica must be closed.
+    severed: SetOnce<()>,
     /// One counter of [`COUNT_BITS`] bits per [`UseKind`], packed so that a single atomic operation
     /// counts a request.
     uses: AtomicU64,
@@ -60,11 +65,18 @@ impl UpstreamState {
     pub(super) fn of(upstream: &Upstream) -> Self {
         Self {
             replica: upstream.replica.clone(),
+            ip: *upstream.address.ip(),
+            severed: SetOnce::new(),
             uses: AtomicU64::new(0),
             ejected_until: AtomicU64::new(0),
             http1_until: AtomicU64::new(0),
             created: Instant::now(),
         }
+    }
+
+    pub(super) fn sever(&self) {
+        // Each later table repeats this.
+        let _ = self.severed.set(());
     }
 
     pub(super) fn load(&self) -> UpstreamLoad {
@@ -101,6 +113,15 @@ impl UpstreamUse {
     pub(super) fn new(state: Arc<UpstreamState>, kind: UseKind) -> Self {
         state.uses.fetch_add(kind.one(), Ordering::Relaxed);
         Self { state, kind }
+    }
+
+    /// Runs `work`, or returns `None` as soon as the replica's connections must be closed.
+    pub(crate) async fn unless_severed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            output = work => Some(output),
+            _ = self.state.severed.wait() => None,
+        }
     }
 
     /// Changes the kind under which this use is counted.

@@ -170,6 +170,7 @@ pub(crate) fn port(addresses: &[SocketAddr]) -> PortRoute {
         proxy_protocol: false,
         is_local: false,
         upstreams: replicas(addresses),
+        hold: None,
     }
 }
 

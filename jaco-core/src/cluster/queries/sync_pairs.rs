@@ -9,7 +9,7 @@ use super::volume_users::{mounted_volumes, mounts_volume};
 use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::state::ClusterState;
 use crate::cluster::sync_pair::{StandbyData, SyncPair, SyncPhase};
-use crate::id::{DeploymentName, NodeName};
+use crate::id::{DeploymentName, NodeName, ServiceName};
 use crate::manifest::spec::ServiceSpec;
 
 /// The state of the container that an attempt has as its primary.
@@ -90,6 +90,15 @@ impl Deployment {
     pub(crate) fn is_switching_over(&self) -> bool {
         let mut pairs = self.sync_pairs.values();
         pairs.any(|pair| pair.phase == SyncPhase::SwitchingOver)
+    }
+
+    /// Returns true while a standby replaces the primary of a service.
+    pub(crate) fn is_taking_over(&self, service: &ServiceName) -> bool {
+        self.sync_pairs
+            .values()
+            .filter(|pair| pair.phase >= SyncPhase::SwitchingOver)
+            .filter_map(|pair| pair.primary.as_ref())
+            .any(|primary| primary.service == *service)
     }
 
     /// Returns true if the current rollout must replace a replica.
