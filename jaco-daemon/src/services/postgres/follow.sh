@@ -61,9 +61,11 @@ own=$(control 'Database system identifier')
     fail "its volume has another database; save what you need, then remove that volume"
 [ -n "$own" ] || mode=copy
 
-# The recovery before a rewind must keep the log back to the last common checkpoint.
+# The recovery before a rewind must keep the log back to the last common checkpoint. A former
+# primary does not shut down until it has given up its connection to this standby.
+stream="application_name=$JACO_STANDBY_NAME options=-cwal_sender_timeout=5s"
 write_pair_settings <<END
-primary_conninfo = '$primary password=$PGPASSWORD application_name=$JACO_STANDBY_NAME'
+primary_conninfo = '$primary password=$PGPASSWORD $stream'
 wal_keep_size = '1GB'
 wal_log_hints = on
 wal_receiver_status_interval = 1s
