@@ -237,6 +237,51 @@ fn no_fault_loses_a_commit_or_leaves_two_primaries() {
     assert!(primaries > 1);
 }
 
+#[test]
+#[ignore = "run by `make check NAME=guides`"]
+fn primary_with_an_old_disk_is_stopped_and_loses_nothing() {
+    let mut pair = FaultedPair::new("pgolddisk", "").unwrap();
+    let (host, primary) = (pair.bed.host(1), await_pair(&pair.bed).unwrap()[0]);
+    let inspect = [
+        "volume",
+        "inspect",
+        "--format",
+        "{{.Mountpoint}}",
+        "jaco_shop_db",
+    ];
+    let data = primary.docker_text(&inspect).unwrap();
+    let while_stopped = |script: &str| {
+        host.jaco_text(&["stop", "shop"]).unwrap();
+        let done = primary.run(Command::new("sh").args(["-ec", script, &data]));
+        assert!(done.unwrap().status.success());
+        host.jaco_text(&["start", "shop", "--no-wait"]).unwrap();
+    };
+
+    while_stopped("cp -a $0 $0.old");
+    pair.check().unwrap();
+    sleep(Duration::from_secs(2));
+
+    // The commits on the old disk would be set aside with it.
+    let acknowledged = pair.clients.drain(..).flat_map(|client| client.commits());
+    let acknowledged = Vec::from_iter(acknowledged);
+    while_stopped("rm -r $0/*; cp -a $0.old/* $0");
+    poll_ok(SOON, "the primary is stopped", || {
+        let status = host.jaco_text(&["status", "shop"])?;
+        ensure!(status.contains("is older than"), "{status}");
+        Ok(())
+    })
+    .unwrap();
+
+    host.jaco_text(&["volume", "promote", "shop/db"]).unwrap();
+    await_pair(&pair.bed).unwrap();
+    let stored = query(host, PORT, "TABLE commits").unwrap();
+    assert!(
+        acknowledged
+            .iter()
+            .all(|commit| stored.contains(&commit.token))
+    );
+}
+
 /// A session with `synchronous_commit = local` does not wait for the standby, which is the fence.
 #[test]
 #[ignore = "run by `make check NAME=guides`"]

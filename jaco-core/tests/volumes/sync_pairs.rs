@@ -1,10 +1,10 @@
 //! A PostgreSQL with `standby: sync` gets a standby, which takes over only while it is synchronous.
 
-use jaco_core::cluster::deployment::{Phase, Replica, ReplicaState};
+use jaco_core::cluster::deployment::{Cause, Phase, Replica, ReplicaState};
 use jaco_core::cluster::node::NodeCondition;
 use jaco_core::cluster::sync_pair::{StandbyData, StandbyLogin, SyncEvent, SyncPair, SyncPhase};
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding};
-use jaco_core::cluster::volumes::InstanceState;
+use jaco_core::cluster::volumes::{InstanceState, VolumeId};
 use jaco_core::cluster::{Command, invariants};
 use jaco_core::health::doctor::diagnose;
 use jaco_core::id::NodeName;
@@ -15,10 +15,12 @@ use jaco_core::volumes::standby::owned_leases;
 use jaco_core::volumes::transfers::{plan_move, plan_promotion};
 use jaco_core::volumes::view::volume_copies::after_loss;
 use jaco_core::volumes::{Wanted, overdue_pair};
-use jaco_testkit::builders::{Cluster, capacity};
+use jaco_testkit::builders::{Cluster, capacity, seen};
 
 use crate::support::copies::{VOLUME, find, report, transfer, volume, wait, wanted};
-use crate::support::shop::{apply, command, lose, observe, only, refusal, restart, running, scale};
+use crate::support::shop::{
+    apply, command, lose, observe, only, refusal, replicas, restart, running, scale,
+};
 use crate::support::{Project, lines};
 
 pub(super) const SYNC: &str = "backup: off\nvolumes: {db: {standby: sync}}\n";
@@ -85,6 +87,12 @@ fn switch_over(cluster: &mut Cluster) {
     assert!(matches!(only(cluster, "db").phase, Phase::Draining { .. }));
     assert!(tell(cluster, &standby.node, SyncEvent::Promoted));
     assert_eq!(only(cluster, "db").id, standby.id);
+}
+
+fn promote(cluster: &mut Cluster) {
+    let step = plan_promotion(&cluster.state, &wanted("db")).unwrap();
+    cluster.must(Command::VolumeCopies(step));
+    cluster.schedule();
 }
 
 fn advance(cluster: &mut Cluster, seconds: u64) {
@@ -203,9 +211,7 @@ fn standby_that_was_given_up_takes_over_only_by_command() {
     advance(&mut cluster, 5);
     assert_eq!(only(&cluster, "db").node, primary.node);
 
-    let step = plan_promotion(&cluster.state, &wanted("db")).unwrap();
-    cluster.must(Command::VolumeCopies(step));
-    cluster.schedule();
+    promote(&mut cluster);
     assert_eq!(only(&cluster, "db").node, standby.node);
     assert_eq!(
         instance(&cluster, &primary.node),
@@ -249,16 +255,75 @@ fn crashed_primary_does_not_start_during_a_takeover() {
 }
 
 #[test]
-fn standby_takes_over_after_all_hosts_have_failed() {
+fn standby_that_has_restarted_takes_over_only_by_command() {
     let (mut cluster, primary, standby) = paired();
 
     observe(&mut cluster, &standby, ReplicaState::Failed);
     lose(&mut cluster, &primary.node);
-    cluster.schedule();
+    advance(&mut cluster, 5);
+    assert_eq!(only(&cluster, "db").node, primary.node);
+
+    promote(&mut cluster);
     assert_eq!(only(&cluster, "db").node, standby.node);
     assert_eq!(
         instance(&cluster, &primary.node),
-        Some(InstanceState::Standby)
+        Some(InstanceState::SetAside)
+    );
+}
+
+/// Returns a pair whose standby has found that the primary runs on an old disk.
+fn with_outdated_primary() -> (Cluster, Replica, Replica) {
+    let (mut cluster, primary, _) = paired();
+    tell(
+        &mut cluster,
+        &primary.node,
+        SyncEvent::Failed(String::new()),
+    );
+    wait(&mut cluster, 5);
+    tell(&mut cluster, &primary.node, SyncEvent::Overdue);
+    assert!(tell(
+        &mut cluster,
+        &primary.node,
+        SyncEvent::Prepared(StandbyLogin::default())
+    ));
+
+    let standby = standby(&cluster);
+    let mut exited = seen(&standby, ReplicaState::Failed);
+    exited.observation.cause = Some(Cause {
+        code: None,
+        message: String::new(),
+        details: [("exit_code".to_owned(), "78".to_owned())].into(),
+        kind: None,
+    });
+    cluster.must(Command::Observe {
+        node: standby.node.clone(),
+        observations: vec![exited],
+    });
+
+    advance(&mut cluster, 5);
+    assert!(replicas(&cluster, "db").is_empty());
+    assert!(findings(&cluster).contains("jaco volume promote"));
+    (cluster, primary, standby)
+}
+
+#[test]
+fn primary_with_an_old_disk_overwrites_nothing() {
+    let (mut cluster, primary, standby) = with_outdated_primary();
+    promote(&mut cluster);
+    assert_eq!(only(&cluster, "db").node, standby.node);
+    assert_eq!(
+        instance(&cluster, &primary.node),
+        Some(InstanceState::SetAside)
+    );
+
+    let (mut cluster, primary, standby) = with_outdated_primary();
+    let id = VolumeId::new(&"shop".into(), VOLUME, &primary.node);
+    cluster.must(Command::AdoptVolume(id));
+    cluster.schedule();
+    assert_eq!(only(&cluster, "db").node, primary.node);
+    assert_eq!(
+        instance(&cluster, &standby.node),
+        Some(InstanceState::SetAside)
     );
 }
 

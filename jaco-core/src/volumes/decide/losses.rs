@@ -1,8 +1,8 @@
 //! Records the instances that are lost with their node or on it, and the choices that end a loss.
 
 use super::instances::{Transition, change_history, replan, transition, transition_on_host};
-use super::migrations;
 use super::records::forget_replica;
+use super::{migrations, standby_records};
 use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
@@ -121,6 +121,9 @@ pub(crate) fn adopt(state: &mut ClusterState, by: &Identity, id: &VolumeId) -> A
     migrations::after_unknown_data(state, id);
 
     if loss == Some(VolumeLoss::Outdated) {
+        // A synchronous standby has the commits that were abandoned.
+        standby_records::after_replacement(state, deployment, volume, false);
+
         let newest = newest(state, deployment, volume);
         change_history(state, deployment, volume, |history| {
             history.adopted = Some(newest);

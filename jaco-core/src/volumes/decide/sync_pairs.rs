@@ -270,7 +270,8 @@ fn await_takeover(state: &mut ClusterState, deployment: &Deployment, draft: &mut
     let primary = pair.primary_state(state, deployment, &draft.volume);
 
     if primary == PrimaryState::Lost {
-        // A container that has exited acknowledges nothing, and none is started again.
+        // A standby that has stopped may have returned with an old disk, and only the primary could
+        // show that. An operator must choose between waiting and promoting it.
         let standby = pair.replica.as_ref();
         let is_at_rest =
             standby.is_some_and(|standby| has_exited(standby) && !state.is_lost(&standby.node));
@@ -279,7 +280,7 @@ fn await_takeover(state: &mut ClusterState, deployment: &Deployment, draft: &mut
         if deployment.deleting {
             draft.rest(state);
         } else if is_at_rest {
-            takeovers::with_data(state, draft);
+            draft.fail(state, "the standby has stopped too, and may lack commits");
         }
         return;
     }

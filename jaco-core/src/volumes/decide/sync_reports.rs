@@ -5,17 +5,21 @@ use std::sync::Arc;
 
 use super::copy_records::outdated;
 use super::standby_records::PairDraft;
-use super::{sync_pairs, takeovers};
+use super::{copy_findings, sync_pairs, takeovers};
 use crate::cluster::addresses::AddressKeeper;
 use crate::cluster::command::Observed;
-use crate::cluster::deployment::Replica;
+use crate::cluster::deployment::{EXIT_CODE, Replica};
 use crate::cluster::queries::sync_pairs::has_exited;
 use crate::cluster::state::ClusterState;
 use crate::cluster::sync_pair::{StandbyData, SyncEvent, SyncPhase};
+use crate::cluster::volume_copies::CopyFinding;
 use crate::cluster::volumes::VolumeId;
 use crate::error::Error;
 use crate::id::{NodeName, ReplicaId};
 use crate::network::decide::addresses;
+
+/// The exit code of a standby whose data has commits that its primary lacks.
+const AHEAD_EXIT_CODE: &str = "78";
 
 /// The number of a failed standby's last log lines that become the reason.
 const REASON_LINES: usize = 3;
@@ -113,6 +117,12 @@ pub(crate) fn observe(state: &mut ClusterState, node: &NodeName, seen: &Observed
         .observed
         .clone_from(&seen.observation);
 
+    let cause = seen.observation.cause.as_ref();
+    let code = cause.and_then(|cause| cause.details.get(EXIT_CODE));
+    if code.is_some_and(|code| code == AHEAD_EXIT_CODE) && draft.pair.phase == SyncPhase::Copying {
+        return stop_outdated_primary(state, draft);
+    }
+
     if has_exited(replica) && !draft.pair.is_synchronous() {
         let has_crashed_by_itself = !seen.observation.is_stopped_by_boot();
         draft.fail(
@@ -176,4 +186,24 @@ fn place_standby(state: &mut ClusterState, draft: &mut PairDraft) -> Result<(), 
 
     draft.pair.replica = Some(Arc::new(replica));
     Ok(())
+}
+
+/// Keeps the data of a standby that is ahead of its primary, and lets an operator choose between
+/// the two.
+fn stop_outdated_primary(state: &mut ClusterState, mut draft: PairDraft) {
+    let primary = draft.pair.primary.as_ref();
+    let id = primary.map(|primary| draft.on(&primary.node));
+
+    draft.fail(state, "the standby has commits that the primary lacks");
+    draft.set_data(StandbyData::Behind);
+    draft.store(state);
+
+    // During a transfer this is refused, and the next attempt finds the same.
+    if let Some(id) = id {
+        drop(copy_findings::apply(
+            state,
+            &id,
+            &CopyFinding::VolumeOutdated,
+        ));
+    }
 }

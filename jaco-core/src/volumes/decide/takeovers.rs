@@ -15,7 +15,7 @@ use crate::cluster::queries::generations::newest;
 use crate::cluster::state::ClusterState;
 use crate::cluster::sync_pair::{StandbyData, StandbyInstance, SyncPhase};
 use crate::cluster::volume_copies::{Arrival, TransferKind, TransferStage};
-use crate::cluster::volumes::InstanceState;
+use crate::cluster::volumes::{InstanceState, VolumeLoss};
 use crate::id::{Identity, NodeName};
 
 /// Records the standby's promoted container as the service's replica.
@@ -55,6 +55,7 @@ pub(super) fn with_data(state: &mut ClusterState, draft: &mut PairDraft) {
     for (node, instance) in instances.into_iter().flatten() {
         let event = match instance.state {
             InstanceState::Standby | InstanceState::Moved | InstanceState::SetAside => continue,
+            InstanceState::Lost(VolumeLoss::Outdated) => Transition::Replaced,
             InstanceState::Lost(_) => Transition::Removed,
             InstanceState::Ready if is_complete && state.nodes.contains_key(&node) => {
                 let data = match phase {

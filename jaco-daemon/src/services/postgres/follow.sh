@@ -3,6 +3,7 @@
 #
 # Takes `follow` if the data is an earlier state of the primary, `rewind` if it may have diverged,
 # and otherwise `copy`. No file changes until the primary has accepted this attempt's password.
+# Exits with 78 if the data has commits that the primary lacks.
 
 mode=$1
 copy=$PGDATA/.jaco-copy
@@ -20,10 +21,45 @@ await_primary() {
     fail "cannot connect to the primary at $JACO_PRIMARY"
 }
 
+# A promotion removes this file first, so all of such data has come from the primary.
+was_standby() {
+    [ "$mode" != copy ] && [ -e "$PGDATA/standby.signal" ]
+}
+
+# Takes the names of a timeline and a position in the control file. Prints that timeline, and the
+# position of its last record.
+last_record() {
+    timeline=$(control "$1")
+    as_server pg_waldump -p "$PGDATA/pg_wal" -t "$timeline" -s "$(control "$2")" 2>/dev/null |
+        sed -n "s/^rmgr:[^,]*, tx:[^,]*, lsn: \([^,]*\),.*/$timeline \1/p" | tail -n 1 | grep .
+}
+
+# Returns 0 if the primary lacks the last record, or has another in its place. It has then started
+# from an old disk. The header of a record ends with its checksum.
+is_ahead() {
+    record=$(last_record "Min recovery ending loc's timeline" 'Minimum recovery ending location' ||
+        last_record "Latest checkpoint's TimeLineID" 'Latest checkpoint location') || return
+
+    reply=$(run_psql "$primary" -F ' ' -c "
+        SELECT file_name, file_offset, (at >= pg_current_wal_flush_lsn())::int,
+            encode(pg_read_binary_file('pg_wal/' || file_name, file_offset, 24, true), 'hex')
+        FROM CAST('${record#* }' AS pg_lsn) AS at, pg_walfile_name_offset(at)") ||
+        fail "cannot compare its data with that of the primary"
+
+    # shellcheck disable=SC2086
+    set -- $reply
+    later=$((${record% *} - 0x${1%????????????????}))
+    [ "$later" = 0 ] || return "$((later < 0))"
+    [ "$3" = 0 ] || return 0
+
+    # The primary may have removed that part of its log.
+    header=$(as_server tail -c "+$(($2 + 1))" "$PGDATA/pg_wal/$1" | head -c 24 | od -An -v -tx1)
+    [ $# = 4 ] && [ "$(echo "$header" | tr -d ' \n')" != "$4" ]
+}
+
 # A former primary that was shut down has sent all of its log.
 can_follow() {
-    [ "$mode" = follow ] || return
-    [ -e "$PGDATA/standby.signal" ] || [ "$(control 'Database cluster state')" = 'shut down' ]
+    was_standby || [ "$mode $(control 'Database cluster state')" = 'follow shut down' ]
 }
 
 rewind() {
@@ -60,6 +96,11 @@ own=$(control 'Database system identifier')
 [ -z "$own" ] || [ "$own" = "$system" ] ||
     fail "its volume has another database; save what you need, then remove that volume"
 [ -n "$own" ] || mode=copy
+
+if was_standby && is_ahead; then
+    echo "jaco: this standby has commits that the primary lacks" >&2
+    exit 78
+fi
 
 # The recovery before a rewind must keep the log back to the last common checkpoint. A former
 # primary does not shut down until it has given up its connection to this standby.

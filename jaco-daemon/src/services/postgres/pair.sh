@@ -23,7 +23,7 @@ connect() {
 # Fails with the first setting that cannot work.
 check_server() {
     [ "${PG_MAJOR:-0}" -ge 14 ] 2>/dev/null || fail "the image must have PG_MAJOR, of 14 or later"
-    for tool in pg_basebackup pg_rewind pg_controldata base64; do
+    for tool in pg_basebackup pg_rewind pg_waldump pg_controldata base64; do
         command -v "$tool" >/dev/null || fail "the image lacks $tool"
     done
     ! as_server test -L "$PGDATA/pg_wal" || fail "pg_wal is a link to another folder"
@@ -42,8 +42,10 @@ SELECT CASE
     WHEN EXISTS (SELECT FROM pg_tablespace WHERE oid >= 16384) THEN 'the server has a tablespace'
     ELSE (
         SELECT format('%s is %L; remove that setting', name, reset_val) FROM pg_settings
-        WHERE (name, reset_val)
-                IN (('wal_level', 'minimal'), ('hot_standby', 'off'), ('fsync', 'off'))
+        WHERE (name, reset_val) IN (('wal_level', 'minimal'), ('fsync', 'off'))
+            -- JACO itself turns this off for the start that promotes the data of a standby.
+            OR (name, reset_val) = ('hot_standby', 'off')
+                AND sourcefile IS DISTINCT FROM '/dev/shm/jaco.conf'
             OR name = 'max_wal_senders' AND reset_val::int < 3
             OR name = 'synchronous_standby_names' AND reset_val !~ '^(jaco_standby_[0-9]+)?$'
         LIMIT 1)
