@@ -328,6 +328,18 @@ fn primary_with_an_old_disk_overwrites_nothing() {
 }
 
 #[test]
+fn healthy_standby_takes_over_from_an_unhealthy_primary() {
+    let (mut cluster, primary, standby) = paired();
+
+    observe(&mut cluster, &standby, ReplicaState::Degraded);
+    observe(&mut cluster, &primary, ReplicaState::Degraded);
+    assert_eq!(pair(&cluster).phase, SyncPhase::Synchronous);
+
+    observe(&mut cluster, &standby, ReplicaState::Running);
+    assert!(tell(&mut cluster, &standby.node, SyncEvent::Promoted));
+}
+
+#[test]
 fn standby_takes_over_from_a_missing_volume() {
     let (mut cluster, primary, standby) = paired();
 

@@ -140,7 +140,8 @@ pub(super) fn after_replacement(
     let mut draft = PairDraft::of(state, deployment, volume);
 
     if draft.pair.standby.is_some() {
-        draft.release_standby(state, is_spare);
+        // A standby that could not follow may have what the replaced data lacked.
+        draft.release_standby(state, is_spare && draft.pair.failure.is_none());
         draft.store(state);
     }
 }

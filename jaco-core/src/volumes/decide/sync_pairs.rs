@@ -11,7 +11,7 @@ use super::instances::{Transition, transition};
 use super::records::retire_replica;
 use super::standby_records::PairDraft;
 use super::{takeovers, transfers};
-use crate::cluster::deployment::{Deployment, Phase, Replica};
+use crate::cluster::deployment::{Deployment, Phase, Replica, ReplicaState};
 use crate::cluster::queries::sync_pairs::{PrimaryState, has_exited};
 use crate::cluster::state::ClusterState;
 use crate::cluster::sync_pair::{StandbyData, StandbyInstance, SwitchRequest, SyncPhase};
@@ -161,17 +161,28 @@ fn review_request(state: &ClusterState, deployment: &Deployment, draft: &mut Pai
 /// Ends an attempt that has become pointless, or begins a takeover.
 fn watch_attempt(state: &mut ClusterState, deployment: &Deployment, draft: &mut PairDraft) {
     let pair = &draft.pair;
-    let primary = match pair.primary_state(state, deployment, &draft.volume) {
-        PrimaryState::Running => deployment.primary_of(pair),
-        PrimaryState::Crashed | PrimaryState::Lost
-            if pair.is_synchronous() && may_fail_over(state, deployment, draft) =>
-        {
-            draft.enter(SyncPhase::FailingOver, state.clock);
-            return await_takeover(state, deployment, draft);
+    let primary_state = pair.primary_state(state, deployment, &draft.volume);
+    let primary = deployment.primary_of(pair);
+
+    let has_failed = match primary_state {
+        PrimaryState::Crashed | PrimaryState::Lost => true,
+        // A health check that the standby fails too is no reason for a failover.
+        PrimaryState::Running => {
+            primary.is_some_and(|primary| primary.state() == ReplicaState::Degraded)
+                && pair.is_standby_up(state)
+                && pair
+                    .replica
+                    .as_ref()
+                    .is_some_and(|standby| standby.is_serving())
         }
-        _ => None,
+        PrimaryState::Stopped => false,
     };
-    let Some(primary) = primary else {
+    if has_failed && pair.is_synchronous() && may_fail_over(state, deployment, draft) {
+        draft.enter(SyncPhase::FailingOver, state.clock);
+        return await_takeover(state, deployment, draft);
+    }
+
+    let Some(primary) = primary.filter(|_| primary_state == PrimaryState::Running) else {
         return draft.rest(state);
     };
     if pair.phase == SyncPhase::Ending {

@@ -57,6 +57,11 @@ is_ahead() {
     [ $# = 4 ] && [ "$(echo "$header" | tr -d ' \n')" != "$4" ]
 }
 
+keep_data() {
+    echo "jaco: this standby has commits that the primary lacks" >&2
+    exit 78
+}
+
 # A former primary that was shut down has sent all of its log.
 can_follow() {
     was_standby || [ "$mode $(control 'Database cluster state')" = 'follow shut down' ]
@@ -93,14 +98,14 @@ prepare_tools
 await_primary
 
 own=$(control 'Database system identifier')
-[ -z "$own" ] || [ "$own" = "$system" ] ||
-    fail "its volume has another database; save what you need, then remove that volume"
-[ -n "$own" ] || mode=copy
+[ -n "$own" ] || mode=copy own=$system
 
-if was_standby && is_ahead; then
-    echo "jaco: this standby has commits that the primary lacks" >&2
-    exit 78
+# The primary has created another database if it has started on an empty disk.
+if [ "$own" != "$system" ]; then
+    [ "$mode" = copy ] || keep_data
+    fail "its volume has another database; save what you need, then remove that volume"
 fi
+if was_standby && is_ahead; then keep_data; fi
 
 # The recovery before a rewind must keep the log back to the last common checkpoint. A former
 # primary does not shut down until it has given up its connection to this standby.
