@@ -30,7 +30,8 @@ programs=(/usr/bin/busybox /usr/sbin/gosu /usr/lib/*/libnss_wrapper.so "$modules
 programs+=("$modules/libpqwalreceiver.so")
 programs+=("$modules"/{dict_snowball,pg_stat_statements,citext}.so "$prefix"/bin/{postgres,psql})
 programs+=("$prefix"/bin/{initdb,createdb,pgbench})
-programs+=("$prefix"/bin/pg_{basebackup,controldata,ctl,dump,dumpall,isready,restore,rewind,waldump})
+programs+=("$prefix"/bin/pg_{basebackup,controldata,ctl,dump,dumpall,isready,restore})
+programs+=("$prefix"/bin/pg_{rewind,waldump})
 mapfile -t libraries < <(ldd "${programs[@]}" 2>/dev/null | grep -o '/[^ ]* (' | tr -d ' (' |
     xargs realpath --no-symlinks | sort -u)
 cp -rL --parents "${programs[@]}" "${libraries[@]}" "$share" /usr/share/zoneinfo/UTC .

@@ -21,11 +21,6 @@ await_primary() {
     fail "cannot connect to the primary at $JACO_PRIMARY"
 }
 
-# A promotion removes this file first, so all of such data has come from the primary.
-was_standby() {
-    [ "$mode" != copy ] && [ -e "$PGDATA/standby.signal" ]
-}
-
 # Takes the names of a timeline and a position in the control file. Prints that timeline, and the
 # position of its last record.
 last_record() {
@@ -62,9 +57,11 @@ keep_data() {
     exit 78
 }
 
-# A former primary that was shut down has sent all of its log.
+# A promotion first removes the signal. A former primary that was shut down has sent all of its log.
 can_follow() {
-    was_standby || [ "$mode $(control 'Database cluster state')" = 'follow shut down' ]
+    [ "$mode" != copy ] || return
+    [ -e "$PGDATA/standby.signal" ] ||
+        [ "$mode $(control 'Database cluster state')" = 'follow shut down' ]
 }
 
 rewind() {
@@ -105,7 +102,7 @@ if [ "$own" != "$system" ]; then
     [ "$mode" = copy ] || keep_data
     fail "its volume has another database; save what you need, then remove that volume"
 fi
-if was_standby && is_ahead; then keep_data; fi
+if [ -e "$PGDATA/standby.signal" ] && is_ahead; then keep_data; fi
 
 # The recovery before a rewind must keep the log back to the last common checkpoint. A former
 # primary does not shut down until it has given up its connection to this standby.

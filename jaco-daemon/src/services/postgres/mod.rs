@@ -35,7 +35,7 @@ const REPLAY_VOLUME: &str = "/jaco/volume";
 pub(crate) const REPLAY_LOG: &str = "/jaco/log";
 
 /// Runs the container's own command, after a subshell has kept the script's variables from it.
-const HAND_OVER: &str = ")\n[ $? = 0 ] || exit 1\nshift 3\nexec \"$@\"\n";
+const HAND_OVER: &str = ")\nset -- $? \"$@\"\n[ $1 = 0 ] || exit $1\nshift 4\nexec \"$@\"\n";
 
 /// Sets a container's entrypoint to the script of its replica, if there is one.
 pub(crate) async fn add_script(
