@@ -272,7 +272,8 @@ fn primary_with_an_old_disk_is_stopped_and_loses_nothing() {
     })
     .unwrap();
 
-    host.jaco_text(&["volume", "promote", "shop/db"]).unwrap();
+    host.jaco_text(&["volume", "promote", "shop/db", "--yes"])
+        .unwrap();
     await_pair(&pair.bed).unwrap();
     let stored = query(host, PORT, "TABLE commits").unwrap();
     assert!(
