@@ -1,16 +1,19 @@
 //! Sends email over SMTP.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jaco_core::cluster::mail::MailTls;
 use jaco_core::ports::Mailer;
 use jaco_core::ports::mailer::{Mail, RecipientRejection};
 use lettre::address::Envelope;
 use lettre::message::header::ContentType;
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 use tokio::time::{Instant, timeout_at};
 
-/// Timeout of each step of the SMTP exchange.
+/// Maximum time for opening the TCP connection.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of one email, including the separate copies after a rejection.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -107,20 +110,26 @@ async fn submit(
 }
 
 fn transport_for(mail: &Mail) -> Result<SmtpTransport, MailError> {
-    let tls = if mail.needs_tls {
-        "required"
-    } else {
-        "opportunistic"
+    let query = match mail.tls {
+        _ if mail.server.starts_with("smtps://") => "",
+        MailTls::Required => "?tls=required",
+        MailTls::Opportunistic => "?tls=opportunistic",
+        MailTls::Off => "",
     };
-    let is_encrypted = mail.server.starts_with("smtps://");
-    let server = if is_encrypted {
-        mail.server.to_string()
-    } else {
-        format!("{}?tls={tls}", &*mail.server)
-    };
+    let server = format!("{}{query}", &*mail.server);
+
+    // RFC 5321 asks for a complete host name, or else an address.
+    let own = hostname::get()
+        .ok()
+        .and_then(|name| name.into_string().ok());
+    let client = mail
+        .client
+        .clone()
+        .or(own.filter(|name| name.contains('.')))
+        .map_or(ClientId::Ipv4(Ipv4Addr::LOCALHOST), ClientId::Domain);
 
     let builder = SmtpTransport::from_url(&server).map_err(|_| MailError::InvalidServer)?;
-    Ok(builder.timeout(Some(TIMEOUT)).build())
+    Ok(builder.hello_name(client).timeout(Some(TIMEOUT)).build())
 }
 
 fn compose(mail: Mail) -> Result<Message, MailError> {

@@ -6,12 +6,18 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
 use jaco_adapters::mail::SmtpMailer;
+use jaco_core::cluster::mail::MailTls;
 use jaco_core::ports::Mailer;
 use jaco_core::ports::mailer::Mail;
 
 fn mail(server: String) -> Mail {
     Mail {
-        needs_tls: server.contains('@'),
+        tls: if server.contains('@') {
+            MailTls::Required
+        } else {
+            MailTls::Opportunistic
+        },
+        client: None,
         server: server.into(),
         from: "jaco@a.example".to_owned(),
         to: ["ops@a.example", "boss@a.example"]

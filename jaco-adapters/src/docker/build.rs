@@ -26,6 +26,7 @@ use super::engine::{ApiVersion, DockerEngine, SHORT_TIMEOUT};
 use super::files::FileStore;
 use super::launch::HelperLauncher;
 use super::{build_limits, images, layers};
+use crate::transport::outbound_proxy::OutboundProxy;
 
 /// Maximum length of a line of output, in bytes. Longer ones are split.
 const MAX_LINE: u64 = 16 << 10;
@@ -125,7 +126,13 @@ fn settings(logins: &[RegistryLogin]) -> String {
     });
     let plugins = env::var("DOCKER_CONFIG").map(|folder| format!("{folder}/cli-plugins"));
 
+    // The engine passes these to each step, and keeps them out of the image and its cache key.
+    let proxy = OutboundProxy::from_environment();
+    let proxy =
+        json!({"httpProxy": proxy.http, "httpsProxy": proxy.https, "noProxy": proxy.except});
+
     let settings = json!({
+        "proxies": {"default": proxy},
         "auths": auths.collect::<BTreeMap<_, _>>(),
         "cliPluginsExtraDirs": Vec::from_iter(plugins),
     });
@@ -140,6 +147,7 @@ impl DockerProgram<'_> {
         command
             .env_clear()
             .envs(env::var_os("PATH").map(|path| ("PATH", path)))
+            .envs(OutboundProxy::from_environment().variables())
             .env("HOME", self.home)
             .env("DOCKER_CONFIG", self.home)
             .env("DOCKER_HOST", format!("unix://{}", self.socket))
@@ -206,14 +214,21 @@ impl DockerProgram<'_> {
         let is_full = built
             .as_ref()
             .is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
-        let kept = format!(
-            "--keep-storage={}",
-            if is_full { 0 } else { limits.cache_size() }
-        );
+        let kept = if is_full { 0 } else { limits.cache_size() };
         if is_full {
             tokio::time::sleep(CANCEL_DELAY).await;
         }
-        self.output(&["builder", "prune", "--force", &kept]).await;
+        // buildx has renamed the flag, and Docker without buildx has only the second.
+        for flag in ["--reserved-space", "--keep-storage"] {
+            let limit = format!("{flag}={kept}");
+            if self
+                .output(&["builder", "prune", "--force", &limit])
+                .await
+                .is_some()
+            {
+                break;
+            }
+        }
 
         if let Ok(metadata) = tokio::fs::read(metadata).await
             && let Some(image) = self

@@ -14,6 +14,8 @@ use nix::unistd::Pid;
 use tempfile::{NamedTempFile, TempDir};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use crate::transport::outbound_proxy::OutboundProxy;
+
 const FETCH_DEADLINE: Duration = Duration::from_secs(90);
 /// The limit for other commands. A server that hangs delays other sources by this much.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -35,15 +37,7 @@ const SSH: &str = "ssh -F none -oBatchMode=yes -oConnectTimeout=10 -oIdentitiesO
     -oUserKnownHostsFile=\"$HOST_KEYS\" -i \"$KEY\"";
 
 /// The variables that `git` inherits from the daemon.
-const INHERITED: [&str; 7] = [
-    "PATH",
-    "GIT_SSL_CAINFO",
-    "http_proxy",
-    "https_proxy",
-    "no_proxy",
-    "HTTPS_PROXY",
-    "NO_PROXY",
-];
+const INHERITED: [&str; 2] = ["PATH", "GIT_SSL_CAINFO"];
 
 pub(super) struct GitSession {
     pub(super) repository: Arc<TempDir>,
@@ -173,6 +167,7 @@ pub(super) fn git(repository: &Path) -> Command {
         .stdin(Stdio::null())
         .env_clear()
         .envs(inherited)
+        .envs(OutboundProxy::from_environment().variables())
         .env("GIT_DIR", ".")
         .env("GIT_CONFIG_NOSYSTEM", "1")
         .env("GIT_TERMINAL_PROMPT", "0")

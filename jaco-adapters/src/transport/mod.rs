@@ -16,6 +16,7 @@ pub(crate) mod links;
 #[cfg(target_os = "linux")]
 pub(crate) mod listeners;
 pub mod otlp;
+pub(crate) mod outbound_proxy;
 pub(crate) mod web;
 #[cfg(target_os = "linux")]
 pub(crate) mod xml;

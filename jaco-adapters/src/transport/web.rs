@@ -15,11 +15,12 @@ use hyper_util::rt::TokioExecutor;
 use rustls::RootCertStore;
 use tower::BoxError;
 
+use super::outbound_proxy::{OutboundProxy, ProxyConnector};
 use super::tls;
 
 /// An HTTP client that uses TLS if the URL's scheme requires it.
 pub(crate) type WebClient<B = Full<Bytes>, R = GaiResolver> =
-    Client<HttpsConnector<HttpConnector<R>>, B>;
+    Client<HttpsConnector<ProxyConnector<HttpConnector<R>>>, B>;
 
 /// The reason why a request got no complete response.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +63,7 @@ pub(crate) fn client_with<B, R>(
 where
     B: Body + Send,
     B::Data: Send,
-    HttpsConnector<HttpConnector<R>>: Connect + Clone,
+    HttpsConnector<ProxyConnector<HttpConnector<R>>>: Connect + Clone,
 {
     let mut tcp = HttpConnector::new_with_resolver(resolver);
     tcp.enforce_http(false);
@@ -72,7 +73,9 @@ where
         Schemes::HttpsOnly => tls.https_only(),
         Schemes::HttpsOrHttp => tls.https_or_http(),
     };
-    let connector = builder.enable_http1().wrap_connector(tcp);
+    let connector = builder
+        .enable_http1()
+        .wrap_connector(OutboundProxy::from_environment().connector(tcp));
     Client::builder(TokioExecutor::new()).build(connector)
 }
 

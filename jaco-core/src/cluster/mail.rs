@@ -2,6 +2,7 @@
 
 use percent_encoding::percent_decode_str;
 
+use crate::id::is_domain;
 use crate::secret::Secret;
 
 /// A plain-text email.
@@ -9,8 +10,9 @@ use crate::secret::Secret;
 pub struct Mail {
     /// The server, as `smtps://<user>:<password>@<host>:<port>`, or `smtp://` for STARTTLS.
     pub server: Secret,
-    /// If true, nothing is sent over an unencrypted connection.
-    pub needs_tls: bool,
+    pub tls: MailTls,
+    /// The name with which JACO greets the server, instead of this host's.
+    pub client: Option<String>,
     /// The sender's address.
     pub from: String,
     /// The recipients' addresses.
@@ -18,6 +20,16 @@ pub struct Mail {
     /// The subject, as a single line.
     pub subject: String,
     pub text: String,
+}
+
+/// The use of STARTTLS. An `smtps://` server is always reached over TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MailTls {
+    Required,
+    /// Only if the server offers it, since some local relays do not.
+    Opportunistic,
+    /// For a relay whose certificate cannot be verified.
+    Off,
 }
 
 /// A recipient that did not get an email.
@@ -57,7 +69,7 @@ pub fn is_mail(address: &str) -> bool {
 
 /// Builds an email for an address of the form
 /// `smtps://<user>:<password>@<host>/?from=<address>&to=<address>`, in which `to` can be repeated.
-/// Returns `None` if the address is malformed.
+/// `tls=off` and `client=<name>` are optional. Returns `None` if the address is malformed.
 ///
 /// The first line of `text` becomes the subject.
 pub fn mail(address: &str, text: &str) -> Option<Mail> {
@@ -65,24 +77,35 @@ pub fn mail(address: &str, text: &str) -> Option<Mail> {
     let (_, host) = server.split_once("://")?;
     let host = host.rsplit('@').next()?.trim_end_matches('/');
     let (mut from, mut to) = (None, Vec::new());
+    let mut client = None;
+    let has_password = server.contains('@');
+    let mut tls = if has_password {
+        MailTls::Required
+    } else {
+        MailTls::Opportunistic
+    };
+
     for pair in query.split('&') {
         let (key, value) = pair.split_once('=')?;
         let is_mailbox = value.split_once('@').is_some_and(|(name, domain)| {
             !name.is_empty() && !domain.is_empty() && !domain.contains('@')
         });
-        // The check above also runs when the log is replayed, so it must see the text as written.
         let value = percent_decode_str(value).decode_utf8_lossy().into_owned();
         match key {
             "from" if is_mailbox && from.is_none() => from = Some(value),
             "to" if is_mailbox => to.push(value),
+            "tls" if value == "off" && !has_password && server.starts_with("smtp:") => {
+                tls = MailTls::Off;
+            }
+            "client" if is_domain(&value) => client = Some(value),
             _ => return None,
         }
     }
     let (subject, text) = text.split_once('\n').unwrap_or((text, text));
     let is_complete = is_mail(address) && !host.is_empty() && !host.contains('/') && !to.is_empty();
     from.filter(|_| is_complete).map(|from| Mail {
-        // Require TLS only to protect a password, since some local mail servers do not support it.
-        needs_tls: server.contains('@'),
+        tls,
+        client,
         server: server.to_owned().into(),
         from,
         to,
@@ -103,14 +126,21 @@ mod tests {
         assert_eq!((sent.from.as_str(), sent.to.len()), ("jaco@a.example", 1));
         assert_eq!(sent.subject, "Cluster shop: 2 changes");
         assert_eq!(sent.text, "one\ntwo");
-        assert!(sent.needs_tls);
+        assert_eq!(sent.tls, MailTls::Required);
         let open = "smtp://127.0.0.1/?from=jaco@a.example&to=ops@a.example";
-        assert!(!mail(open, "").unwrap().needs_tls);
+        assert_eq!(mail(open, "").unwrap().tls, MailTls::Opportunistic);
+        let relay = mail(&format!("{open}&tls=off&client=a.example"), "").unwrap();
+        assert_eq!(
+            (relay.tls, relay.client.as_deref()),
+            (MailTls::Off, Some("a.example"))
+        );
         let both = format!("{address}&to=boss%2Bjaco+1@a.example");
         let recipients = mail(&both, "").unwrap().to;
         assert_eq!(recipients, ["ops@a.example", "boss+jaco+1@a.example"]);
         for address in [
             "smtps://mail.example",
+            "smtp://jaco:pass@mail.example/?from=a@b.example&to=a@b.example&tls=off",
+            "smtp://mail.example/?from=a@b.example&to=a@b.example&client=a%0D%0Ab.example",
             "smtps://mail.example/?from=a@b.example",
             "smtps://mail.example/?to=a@b.example",
             "smtps://?from=a@b.example&to=a@b.example",

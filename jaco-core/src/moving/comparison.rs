@@ -351,7 +351,8 @@ fn changed_variables(container: &ComposeContainer, service: &ServiceSpec) -> Opt
                 != Some(value)
         })
         .map(|(name, _)| name.as_str())
-        .filter(|name| !is_set_by_docker(name))
+        // Docker adds this itself. It also adds the proxies of its client, but those would be lost.
+        .filter(|name| *name != "PATH")
         .collect();
 
     (!changed.is_empty()).then(|| {
@@ -380,9 +381,4 @@ fn opened_port(
             port.host, container.service
         )
     })
-}
-
-/// Returns true for a variable that Docker adds from its own settings.
-fn is_set_by_docker(name: &str) -> bool {
-    name == "PATH" || name.to_ascii_lowercase().ends_with("_proxy")
 }

@@ -42,6 +42,11 @@ impl BackupStoreError {
             Self::Connection(_) => true,
             // A proxy such as Traefik has no route to a store that is restarting.
             Self::Http { status: 404, code } => code.is_none(),
+            // S3 reports a stalled upload with this status.
+            Self::Http {
+                status: 400,
+                code: Some(code),
+            } => code.starts_with("RequestTimeout"),
             Self::Http { status, .. } => matches!(status, 408 | 429 | 500..),
             Self::Io(error) => matches!(
                 error.kind(),
