@@ -85,6 +85,13 @@ pub enum ReceiverKind {
     Slack,
     /// Email recipients and an SMTP server.
     Email,
+    Discord,
+    /// The `sendMessage` URL of a bot, with a `chat_id`.
+    Telegram,
+    /// The webhook of a workflow in Microsoft Teams.
+    Teams,
+    /// The URL of a topic.
+    Ntfy,
 }
 
 /// A failure to deliver a message to a receiver.
@@ -156,6 +163,7 @@ pub enum ProblemKind {
     DiskFull,
     HostLimit,
     CrashLoop,
+    OutOfMemory,
     JobFailing,
     StandbyOld,
     TransferFailing,
@@ -219,7 +227,15 @@ impl Topic {
 
 impl ReceiverKind {
     /// All kinds of receiver.
-    pub const ALL: [Self; 3] = [Self::Webhook, Self::Slack, Self::Email];
+    pub const ALL: [Self; 7] = [
+        Self::Webhook,
+        Self::Slack,
+        Self::Email,
+        Self::Discord,
+        Self::Telegram,
+        Self::Teams,
+        Self::Ntfy,
+    ];
 
     /// Returns the name in lower case.
     pub fn as_str(self) -> &'static str {
@@ -227,6 +243,10 @@ impl ReceiverKind {
             Self::Webhook => "webhook",
             Self::Slack => "slack",
             Self::Email => "email",
+            Self::Discord => "discord",
+            Self::Telegram => "telegram",
+            Self::Teams => "teams",
+            Self::Ntfy => "ntfy",
         }
     }
 
@@ -359,6 +379,10 @@ pub fn check_receiver(name: &ReceiverName, kind: ReceiverKind, address: &str) ->
         ReceiverKind::Email => (
             mail::mail(address, "").is_some(),
             "smtps://<user>:<password>@<host>/?from=<mail address>&to=<mail address>",
+        ),
+        ReceiverKind::Telegram => (
+            is_web && address.contains("/sendMessage?") && address.contains("chat_id="),
+            "https://api.telegram.org/bot<token>/sendMessage?chat_id=<chat>",
         ),
         _ => (is_web, "https://<host>/<path>, without a user"),
     };

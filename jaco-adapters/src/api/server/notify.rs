@@ -28,7 +28,8 @@ impl Notify for Api {
             address,
         } = request;
         let Some(kind) = ReceiverKind::parse(&kind) else {
-            let message = format!("\"{kind}\" is not one of webhook, slack, email");
+            let kinds = ReceiverKind::ALL.map(ReceiverKind::as_str).join(", ");
+            let message = format!("\"{kind}\" is not one of {kinds}");
             return Err(invalid("kind", message));
         };
         let name = ReceiverName::new(name);

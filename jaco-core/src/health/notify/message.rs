@@ -1,8 +1,8 @@
 //! Formats notifications as JSON or text. See `docs/operations/notifications.md`.
 
 use serde::Serialize;
-use serde_json::json;
 
+use super::chats;
 use super::deploys::FinishedDeploy;
 use crate::cluster::incidents::{Incident, NotifiedState, ProblemKind, ReceiverKind, Topic};
 use crate::cluster::state::ClusterState;
@@ -115,7 +115,11 @@ fn body(
         _ => format!("Cluster {name}:\n{lines}"),
     };
     match kind {
-        ReceiverKind::Slack => json!({ "text": without_markup(&text) }).to_string(),
+        ReceiverKind::Slack => chats::SLACK.body(&text),
+        ReceiverKind::Discord => chats::DISCORD.body(&text),
+        ReceiverKind::Telegram => chats::TELEGRAM.body(&text),
+        ReceiverKind::Teams => chats::TEAMS.body(&text),
+        ReceiverKind::Ntfy => chats::NTFY.body(&text),
         ReceiverKind::Email => {
             let first = without_controls(headline.lines().next().unwrap_or_default());
             let first: String = first.chars().take(MAX_SUBJECT).collect();
@@ -137,29 +141,6 @@ fn body(
             serde_json::to_string(&message).expect("strings and numbers always serialize")
         }
     }
-}
-
-/// Keeps text from a commit or a container from becoming a mention or a disguised link in a chat.
-///
-/// Slack needs its three control characters escaped. Mattermost and Rocket.Chat also read Markdown
-/// and `@name`, and have no escape in common with Slack, so an invisible space breaks those up.
-fn without_markup(text: &str) -> String {
-    let mut escaped = String::new();
-    let mut previous = ' ';
-
-    for letter in text.chars() {
-        match letter {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            // `root@host` is no mention, and must stay usable in a command.
-            '@' if !previous.is_ascii_alphanumeric() => escaped.push_str("@\u{200b}"),
-            '(' if previous == ']' => escaped.push_str("\u{200b}("),
-            _ => escaped.push(letter),
-        }
-        previous = letter;
-    }
-    escaped
 }
 
 pub(super) fn line(incident: &Incident) -> String {
@@ -184,31 +165,5 @@ fn headline(incident: &Incident) -> String {
             let lasted = format_duration(at.since(incident.began_at));
             format!("RESOLVED after {lasted}: {problem}")
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn chat_message_has_no_mention_link_or_control() {
-        let text = "@channel [a](https://b.test) <!here> \u{202e}root@host";
-        let state = ClusterState::default();
-
-        let sent = body(
-            &state,
-            ReceiverKind::Slack,
-            text,
-            text,
-            Vec::new(),
-            &[],
-            Timestamp(0),
-        );
-
-        for markup in ["@channel", "](", "<!", "\u{202e}"] {
-            assert!(!sent.contains(markup), "{sent}");
-        }
-        assert!(sent.contains("root@host"), "{sent}");
     }
 }

@@ -14,6 +14,7 @@
 //! is lost between sending and recording it.
 
 pub mod alone;
+mod chats;
 mod deferred;
 mod deploys;
 mod message;
