@@ -93,7 +93,7 @@ fn mistakes_are_answered_with_the_command_that_was_meant() {
         ("deploy jaco.staging.yaml", 1, "--env staging"),
         ("validate jaco.staging.yaml", 1, "--env staging"),
         ("apply compose.yaml", 1, "--compose compose.yaml"),
-        ("deploy web --build", 1, "name the folder"),
+        ("deploy ./web --build", 1, "name the folder"),
         ("deploy new -f blog/compose.yaml", 1, "has its own project"),
         ("restore shop/db", 2, "`jaco backup restore`"),
         ("backup -q list /mnt", 1, "--password-file"),

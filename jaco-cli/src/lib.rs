@@ -178,7 +178,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Apply(args) => commands::apply::run(context, &args).await,
         CliCommand::Validate(args) => commands::validate::run(context, &args).await,
         CliCommand::Status(args) => commands::status::run(context, &args).await,
-        CliCommand::Ps { target } => commands::status::ps(context, target.as_deref()).await,
+        CliCommand::Ps(args) => commands::status::ps(context, &args).await,
         CliCommand::Ls => commands::get::run(context, GetCommand::Deployments).await,
         CliCommand::Get(command) => commands::get::run(context, command).await,
         CliCommand::Network(command) => commands::network::run(context, command).await,
@@ -230,6 +230,13 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         } => commands::revisions::scale(context, target, yes, waiting).await,
         CliCommand::Plan(args) => commands::plan::run(context, &args).await,
         CliCommand::Why { replica } => commands::plan::why(context, replica).await,
+        CliCommand::Lock {
+            deployment,
+            message,
+        } => commands::lock::lock(context, deployment, message).await,
+        CliCommand::Unlock { deployment, force } => {
+            commands::lock::unlock(context, deployment, force).await
+        }
         CliCommand::Maintenance(command) => commands::maintenance::run(context, command).await,
         CliCommand::Restart {
             targets,

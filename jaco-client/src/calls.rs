@@ -112,6 +112,14 @@ calls! {
             -> use_cases::receipt::MaintenanceSet;
         /// Starts a run of a scheduled service.
         run_now = DeployClient::run_now(RunRequest) -> use_cases::receipt::RunStarted;
+        /// Starts a one-off container that runs without a client.
+        run_detached = DeployClient::run_detached(ExecStart) -> use_cases::receipt::RunStarted;
+        /// Stops a detached or scheduled run.
+        cancel_run = DeployClient::cancel_run(CancelRunRequest) -> use_cases::receipt::RunCancelled;
+        /// Stops the deploys of other identities.
+        lock = DeployClient::lock(LockRequest) -> use_cases::receipt::LockSet;
+        /// Lets other identities deploy again.
+        unlock = DeployClient::unlock(UnlockRequest) -> use_cases::receipt::LockSet;
         /// Sets a secret or config.
         set_file = FileClient::set(SetFileRequest) -> use_cases::receipt::FileStored;
         /// Removes an unused secret or config.

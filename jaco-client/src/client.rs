@@ -553,6 +553,10 @@ impl Client {
         start: proto::ExecStart,
         input: Box<dyn ExecInputs>,
     ) -> Result<impl Stream<Item = Result<proto::ExecOutput, CallError>> + use<>, CallError> {
+        if start.environment.len() + start.working_dir.len() + start.entrypoint.len() > 0 {
+            self.require_version(Version::new(0, 4, 0)).await?;
+        }
+
         let daemon = self.daemons.current();
         let mut client = ExecClient::new(daemon.channel());
         let is_one_off = start.one_off;

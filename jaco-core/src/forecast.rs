@@ -316,6 +316,8 @@ struct DryRun {
 
 impl DryRun {
     fn commit(&mut self, command: Command) -> Applied {
+        self.state = crate::deployments::decide::locks::without_locks(&self.state);
+
         let proposal = Proposal::trusted(&self.state, self.now, command);
         apply::decide(&mut self.state, &proposal)
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Rights, Role};
 use jaco_core::cluster::command::ApplyOrigin;
+use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::variables::VariableChange;
 use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope};
@@ -420,6 +421,7 @@ impl Follower {
     fn new() -> Self {
         let mut job = service(0, "job");
         job.schedule = Some(Schedule {
+            timeout: None,
             cron: "0 3 * * *".to_owned(),
             timezone: "UTC".to_owned(),
             concurrency: Concurrency::Forbid,
@@ -562,7 +564,7 @@ impl DeploymentCalls for Follower {
         &self,
         _: &Caller,
         _: (DeploymentName, ServiceName),
-        _: &ExecRequest,
+        _: OneOffRequest,
         _: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, Error> {
         unreachable!()

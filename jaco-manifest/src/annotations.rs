@@ -24,6 +24,9 @@ pub struct BundleFacts {
     /// True if the apply may create a preview that was closed recently.
     pub reopens: bool,
     pub edit: Option<ReleaseEdit>,
+    /// The only services that the apply may change, or none for all.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub named_services: BTreeSet<ServiceName>,
     /// The exact images that another deployment or cluster has run.
     pub promoted_images: BTreeMap<ServiceName, Digest>,
     /// The values to redact even if no service has them in its `environment`.

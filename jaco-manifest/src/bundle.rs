@@ -89,6 +89,7 @@ impl Bundle {
     /// Reduces a stored bundle to what a client could send, so that it can be applied again.
     pub fn prepare_reuse(&mut self) {
         self.facts.edit = None;
+        self.facts.named_services.clear();
 
         // These files have already run with their values, so a restore must not fail over them.
         self.facts

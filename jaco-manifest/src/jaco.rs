@@ -10,7 +10,7 @@ use super::extras::{ImageUpdatePolicy, RolloutSettings};
 use super::image_update_key;
 use super::paths::without_slash;
 use super::preview_key::{self, PreviewKey};
-use super::read::schedule::schedule;
+use super::read::schedule::with_timeout;
 use super::read::{
     Fields, View, boolean, choice, count, integer, list, located, map, non_empty, port, string,
 };
@@ -358,7 +358,14 @@ fn service(view: View<'_>) -> Option<Override> {
         placement: fields.take("placement", located(choice(PLACEMENTS))),
         hosts: fields.take("hosts", located(list(non_empty))),
         networks: fields.take("networks", list(located(non_empty))),
-        schedule: fields.take("schedule", located(schedule)),
+        schedule: fields.take(
+            "schedule",
+            located(|view| {
+                with_timeout(view, |fields| {
+                    fields.take("timeout", at_least(Duration::from_secs(1)))
+                })
+            }),
+        ),
         allow_privileged: fields.take_or_default("allow_privileged", boolean),
         disposable: fields
             .take_or_default("disposable", list(container_path))

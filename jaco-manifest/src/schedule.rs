@@ -1,5 +1,7 @@
 //! Cron schedules of services (`schedule` in `jaco.yaml`).
 
+use std::time::Duration;
+
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 use jiff::civil::DateTime;
@@ -15,6 +17,9 @@ pub struct Schedule {
     /// An IANA time zone name.
     pub timezone: String,
     pub concurrency: Concurrency,
+    /// The time after which a run is stopped, and counts as failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Duration>,
 }
 
 /// The policy for a run that is due while an earlier one is still running.

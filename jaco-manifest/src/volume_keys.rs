@@ -119,6 +119,7 @@ fn daily() -> BackupPolicy {
             cron: DEFAULT_SCHEDULE.to_owned(),
             timezone: "UTC".to_owned(),
             concurrency: Concurrency::default(),
+            timeout: None,
         },
         is_implied: false,
         on_update: None,

@@ -66,6 +66,10 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
         "DnsRecords/Manage DnsRecords/Unmanage DnsRecords/Adopt DnsRecords/Release",
     ),
     (
+        "stories have no long commands, and no colleague who reserves a deployment",
+        "Deploy/RunDetached Deploy/CancelRun Deploy/Lock Deploy/Unlock",
+    ),
+    (
         "they affect no deployment",
         "Cluster/KeepHistory Notify/Remove Notify/Test",
     ),

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use jaco_client::transport::convert::root_cause;
+use jaco_client::transport::convert::{invalid, root_cause};
 use jaco_client::transport::exec::{BUFFERED_MESSAGES, inputs, size_to_proto};
-use jaco_core::id::ReplicaId;
+use jaco_core::cluster::one_off::OneOffRequest;
+use jaco_core::id::{DeploymentName, ReplicaId, ServiceName};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_exec::{
     ContainerExec, ExecInput, ExecInputs, ExecOutput, ExecOutputs, ExecRequest, Process,
@@ -62,7 +63,29 @@ pub(super) fn request(start: &proto::ExecStart) -> ExecRequest {
         command: start.command.clone(),
         terminal: start.terminal.map(size_from_proto),
         user: Some(start.user.clone()).filter(|user| !user.is_empty()),
+        environment: start.environment.clone().into_iter().collect(),
+        working_dir: Some(start.working_dir.clone()).filter(|path| !path.is_empty()),
     }
+}
+
+/// Converts the request for a one-off container into its service and its settings.
+pub(super) fn one_off_request(
+    start: proto::ExecStart,
+) -> Result<((DeploymentName, ServiceName), OneOffRequest), Status> {
+    let Some((deployment, service)) = start.target.split_once('/') else {
+        return Err(invalid("target", "expected <deployment>/<service>"));
+    };
+    let exec = request(&start);
+
+    let wanted = OneOffRequest {
+        command: exec.command,
+        entrypoint: Some(start.entrypoint).filter(|words| !words.is_empty()),
+        environment: exec.environment,
+        working_dir: exec.working_dir,
+        user: exec.user,
+        terminal: exec.terminal,
+    };
+    Ok(((deployment.into(), service.into()), wanted))
 }
 
 /// Streams the output of a command as messages. `still_authorized` is polled periodically; if it
@@ -149,6 +172,9 @@ impl ContainerExec for RemoteExec {
                 Process::Listening(port) => port.into(),
                 Process::New | Process::Own => 0,
             },
+            environment: request.environment.clone().into_iter().collect(),
+            working_dir: request.working_dir.clone().unwrap_or_default(),
+            entrypoint: Vec::new(),
         };
         let outputs = NodeClient::new(self.0.clone())
             .exec(inputs(start, input))

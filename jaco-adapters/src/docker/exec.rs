@@ -73,6 +73,14 @@ async fn start(
         detach_keys: Some(DETACH_KEYS.to_owned()),
         cmd: Some(request.command.clone()),
         user: request.user.clone(),
+        env: Some(
+            request
+                .environment
+                .iter()
+                .map(|(name, value)| format!("{name}={value}"))
+                .collect(),
+        ),
+        working_dir: request.working_dir.clone(),
         ..Default::default()
     };
     let made = docker.create_exec(replica.as_str(), config);

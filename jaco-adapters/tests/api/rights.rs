@@ -81,6 +81,7 @@ fn tokens() -> Vec<(&'static str, Rights, Option<Duration>)> {
     };
     vec![
         ("read", Rights::of(Role::Read), None),
+        ("operate", Rights::of(Role::Operate), None),
         ("deploy", Rights::of(Role::Deploy), None),
         ("scoped", scoped, None),
         ("admin", Rights::of(Role::Admin), None),
@@ -183,11 +184,19 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             others: Vec::new(),
         }
         .encode_to_vec(),
-        "Deploy/Maintenance" => proto::MaintenanceRequest {
-            deployment: name(),
-            ..proto::MaintenanceRequest::default()
+        "Deploy/RunDetached" => proto::ExecStart {
+            target: "other/absent".to_owned(),
+            ..proto::ExecStart::default()
         }
         .encode_to_vec(),
+        // Each has the deployment as its first field.
+        "Deploy/Maintenance" | "Deploy/Lock" | "Deploy/Unlock" | "Deploy/CancelRun" => {
+            proto::MaintenanceRequest {
+                deployment: name(),
+                ..proto::MaintenanceRequest::default()
+            }
+            .encode_to_vec()
+        }
         "Deploy/Restart" | "Deploy/RunNow" => proto::RunRequest {
             deployment: name(),
             service: hush(),
@@ -338,6 +347,7 @@ async fn token_limits_a_caller_on_the_socket() {
 async fn every_rpc_enforces_its_role() {
     let roles = HashMap::from([
         ("read", Role::Read),
+        ("operate", Role::Operate),
         ("deploy", Role::Deploy),
         ("scoped", Role::Deploy),
         ("admin", Role::Admin),
@@ -346,6 +356,7 @@ async fn every_rpc_enforces_its_role() {
         None,
         Some("unknown"),
         Some("read"),
+        Some("operate"),
         Some("deploy"),
         Some("scoped"),
         Some("admin"),
@@ -388,7 +399,7 @@ async fn every_rpc_enforces_its_role() {
                 continue;
             }
             // Showing secrets requires more than the read role.
-            let is_secret = rpc.path == "Deploy/Get" && who == Some("read");
+            let is_secret = rpc.path == "Deploy/Get" && matches!(who, Some("read" | "operate"));
             let expected = if is_secret {
                 Some(ErrorCode::PermissionDenied)
             } else {

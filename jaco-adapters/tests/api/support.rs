@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::incidents::ReceiverKind;
+use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::registry_logins::RegistryName;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal};
@@ -216,7 +217,7 @@ impl DeploymentCalls for Daemon {
         &self,
         _: &Caller,
         _: (DeploymentName, ServiceName),
-        _: &ExecRequest,
+        _: OneOffRequest,
         _: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, Error> {
         unimplemented_call()

@@ -9,7 +9,7 @@ use super::waiting::WaitArgs;
 const ID: &str = "environment";
 
 /// The commands that read a project's files, or take the deployment from them.
-const WITH_FLAG: [&str; 23] = [
+const WITH_FLAG: [&str; 25] = [
     "apply",
     "cp",
     "deploy",
@@ -17,6 +17,7 @@ const WITH_FLAG: [&str; 23] = [
     "forward",
     "history",
     "logs",
+    "lock",
     "maintenance",
     "mcp",
     "plan",
@@ -29,6 +30,7 @@ const WITH_FLAG: [&str; 23] = [
     "status",
     "stop",
     "undelete",
+    "unlock",
     "validate",
     "why",
     "exec",

@@ -17,8 +17,8 @@ const EVERYDAY: [&str; 12] = [
 const GROUPS: [(&str, &str); 8] = [
     (
         "Deploying",
-        "deploy init validate plan scale restart stop start maintenance rollout rollback delete \
-         undelete preview source move-out",
+        "deploy init validate plan scale restart stop start maintenance lock unlock rollout \
+         rollback delete undelete preview source move-out",
     ),
     (
         "Inspecting",

@@ -31,11 +31,12 @@ use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 pub(crate) use cluster::{ClusterCommand, NodeCommand};
 pub(crate) use dns::DnsCommand;
-pub(crate) use exec::{CopyArgs, Exec, Forward, RunArgs};
+pub(crate) use exec::{CopyArgs, Exec, Forward, ProcessArgs, RunArgs};
 pub(crate) use global::{Format, Global};
 use help::WithHelp;
 pub(crate) use help::overview;
 pub(crate) use inputs::{ComposeFiles, InputArgs};
+use jaco_core::cluster::incidents::ReceiverKind;
 pub(crate) use past::{Audit, HistoryArgs, Logs};
 pub(crate) use preview::{PreviewCommand, PreviewUp};
 pub(crate) use project::{Apply, ApplyFlags, DeployArgs, Init, MoveOutArgs, PlanArgs, Validate};
@@ -44,8 +45,8 @@ pub(crate) use source::{AddSource, FollowedSource, SourceCommand};
 pub(crate) use store::{BucketArgs, StoreAccessArgs, VolumeStoreArgs};
 pub(crate) use up::{Down, Up};
 pub(crate) use upgrade::{ClusterUpgrade, MigrateCommand, SelfUpgrade};
-pub(crate) use values::{LabelChange, Scaling, domain};
-use values::{scaling, seconds};
+pub(crate) use values::{LabelChange, Scaling, domain, manifest_of};
+use values::{implied, scaling, seconds};
 pub(crate) use volume::{
     BackupChoice, CreateBackupArgs, ExportVolumeArgs, VolumeCommand, VolumeName,
 };
@@ -95,10 +96,7 @@ pub(crate) enum CliCommand {
     #[command(alias = "list")]
     Ls,
     /// List the replicas of a deployment or service
-    Ps {
-        /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml, or all)
-        target: Option<String>,
-    },
+    Ps(PsArgs),
     /// Show deployments, replicas, routes or networks in detail
     #[command(subcommand)]
     Get(GetCommand),
@@ -233,6 +231,22 @@ pub(crate) enum CliCommand {
     /// Close a deployment's routes for maintenance, or open them again
     #[command(subcommand)]
     Maintenance(MaintenanceCommand),
+    /// Stop the deploys and rollbacks of others, and automatic updates
+    Lock {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
+        /// The reason, which the others see
+        #[arg(short, long)]
+        message: String,
+    },
+    /// End a lock
+    Unlock {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
+        /// End the lock of another identity
+        #[arg(long)]
+        force: bool,
+    },
     /// Issue, revoke and list operator tokens
     #[command(subcommand)]
     Token(TokenCommand),
@@ -363,6 +377,23 @@ pub(crate) struct DeleteArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(arg = implied("all").short('a'))]
+pub(crate) struct PsArgs {
+    /// <deployment> or <deployment>/<service> (default: the deployment of ./jaco.yaml, or all)
+    pub(crate) target: Option<String>,
+    /// Show only replicas in these states, comma-separated
+    #[arg(long, value_delimiter = ',')]
+    #[arg(value_parser = [
+        "pending", "pulling", "starting", "running", "degraded", "updating", "draining",
+        "completed", "failed", "stopped",
+    ])]
+    pub(crate) status: Vec<String>,
+    /// Print only the names of the services; with --quiet instead, only the IDs
+    #[arg(long)]
+    pub(crate) services: bool,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
     /// <deployment> or <deployment>/<service>
     pub(crate) target: Option<String>,
@@ -480,8 +511,8 @@ pub(crate) enum NotifyCommand {
     /// the URL specifies the mail server:
     /// smtps://user:password@mail.example.com/?from=jaco@example.com&to=ops@example.com
     Add {
-        /// Receiver type: slack (also for Mattermost and Rocket.Chat), email, or webhook for JSON
-        #[arg(value_parser = ["webhook", "slack", "email"])]
+        /// Receiver type: slack also serves Mattermost and Rocket.Chat, and webhook gets JSON
+        #[arg(value_parser = ReceiverKind::ALL.map(ReceiverKind::as_str))]
         kind: String,
         /// Receiver name, such as ops
         name: String,
@@ -555,7 +586,7 @@ pub(crate) struct IssueToken {
     #[arg(value_name = "NAME", required = true)]
     pub(crate) holder: Option<String>,
     /// Role of the token; each role includes the rights of the roles before it (default: deploy)
-    #[arg(long, value_parser = ["read", "deploy", "admin"])]
+    #[arg(long, value_parser = ["read", "operate", "deploy", "admin"])]
     pub(crate) role: Option<String>,
     /// Let the token cover all deployments
     #[arg(long, conflicts_with_all = ["deployments", "previews_of"])]

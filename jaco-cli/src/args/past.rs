@@ -34,6 +34,9 @@ pub(crate) struct Logs {
     /// Show timestamps
     #[arg(short, long)]
     pub(crate) timestamps: bool,
+    /// Do not print the replica in front of each line
+    #[arg(long)]
+    pub(crate) no_log_prefix: bool,
 }
 
 #[derive(Debug, Args)]

@@ -1,8 +1,10 @@
 //! Arguments of the commands that read a project's files.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
+use jaco_core::id::ServiceName;
 
 use super::inputs::{ComposeFiles, InputArgs};
 use super::values::{domain, implied, manifest_path, seconds};
@@ -25,10 +27,13 @@ pub(crate) struct Init {
 }
 
 #[derive(Debug, Args)]
-#[command(arg = implied("build").conflicts_with("no_build"))]
+#[command(args = [implied("build").conflicts_with("no_build"), implied("no-deps")])]
 pub(crate) struct DeployArgs {
-    /// Folder of the project, or its jaco.yaml; a missing jaco.yaml is written for you
-    #[arg(value_name = "PROJECT", value_parser = manifest_path(), default_value = ".")]
+    /// Folder of the project or its jaco.yaml (default: this folder; a missing jaco.yaml is written
+    /// for you), and then the only services to build and update (default: all)
+    #[arg(value_name = "PROJECT|SERVICE")]
+    pub(crate) words: Vec<PathBuf>,
+    #[arg(skip)]
     pub(crate) jaco: PathBuf,
     /// Domain for the services that publish a web port, or <domain>=<service>:<port>, used to write
     /// a missing jaco.yaml
@@ -107,6 +112,8 @@ pub(crate) struct Apply {
     pub(crate) keeps_builds: bool,
     #[arg(skip)]
     pub(crate) move_in: bool,
+    #[arg(skip)]
+    pub(crate) services: BTreeSet<ServiceName>,
     #[command(flatten)]
     pub(crate) flags: ApplyFlags,
 }

@@ -119,17 +119,17 @@ pub(crate) fn domain(text: &str) -> Result<String, InvalidArgument> {
 }
 
 /// Parses `<name>=<value>`, or completes `<name>` with its value in this process.
-pub(super) fn variable(text: &str) -> Result<String, InvalidArgument> {
+pub(super) fn variable(text: &str) -> Result<(String, String), InvalidArgument> {
     let invalid = || InvalidArgument::Variable(text.to_owned());
     if text.is_empty() || text.starts_with(['=', '-']) {
         return Err(invalid());
     }
-    if text.contains('=') {
-        return Ok(text.to_owned());
+    if let Some((name, value)) = text.split_once('=') {
+        return Ok((name.to_owned(), value.to_owned()));
     }
 
     let value = std::env::var(text).map_err(|_| invalid())?;
-    Ok(format!("{text}={value}"))
+    Ok((text.to_owned(), value))
 }
 
 /// Converts a path to an absolute path, so that it survives a change of working directory.
@@ -148,15 +148,18 @@ pub(super) fn ports(text: &str) -> Result<(u16, u16), InvalidArgument> {
 
 /// Returns a parser that turns a project's folder into the path of its `jaco.yaml`.
 pub(super) fn manifest_path() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().map(|path| {
-        if path == Path::new(".") {
-            PathBuf::from(JACO)
-        } else if path.is_dir() {
-            path.join(JACO)
-        } else {
-            path
-        }
-    })
+    PathBufValueParser::new().map(manifest_of)
+}
+
+/// Returns the path of a project's `jaco.yaml`, from that or its folder.
+pub(crate) fn manifest_of(path: PathBuf) -> PathBuf {
+    if path == Path::new(".") {
+        PathBuf::from(JACO)
+    } else if path.is_dir() {
+        path.join(JACO)
+    } else {
+        path
+    }
 }
 
 /// Returns a hidden flag of Docker that asks for what `jaco` does anyway.

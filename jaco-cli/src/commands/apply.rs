@@ -71,6 +71,7 @@ pub(super) async fn apply(
                 if_revision: args.flags.inputs.if_revision,
                 on: flags.on.as_deref(),
                 no_cache: flags.no_cache,
+                only: Some(&args.services).filter(|named| !named.is_empty()),
                 ..BuildSettings::local(&args.flags.files, args.flags.strict)
             };
             let guard = BuildGuard::new(context, &project, profiles).await?;
@@ -113,6 +114,8 @@ async fn submit(
     mut bundle: Bundle,
     built: &BTreeMap<String, String>,
 ) -> Result<AppliedRevision, Failure> {
+    bundle.facts.named_services.clone_from(&args.services);
+
     let client = client(&context.global)?;
     let contents = take_bytes(&mut bundle.contents);
     let bytes = serde_json::to_vec(&bundle).map_err(Error::internal)?;

@@ -1,11 +1,12 @@
 //! Builds the images of a deploy, and makes them available to the nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use jaco_client::messages;
 use jaco_client::project::{Manifests, expand_home};
 use jaco_core::cluster::queries::expected_revision;
+use jaco_core::deployments::named_services::check_names;
 use jaco_core::deployments::view::history::RevisionRow;
 use jaco_core::hash::sha256_hex;
 use jaco_core::id::{DeploymentName, NodeName, ServiceName};
@@ -71,6 +72,8 @@ pub(super) struct BuildSettings<'a> {
     /// The node that builds, or `None` for the local Docker.
     pub(super) on: Option<&'a str>,
     pub(super) no_cache: bool,
+    /// The only services to build. The others keep the images that they run.
+    pub(super) only: Option<&'a BTreeSet<ServiceName>>,
 }
 
 impl<'a> BuildSettings<'a> {
@@ -81,6 +84,7 @@ impl<'a> BuildSettings<'a> {
             if_revision: None,
             on: None,
             no_cache: false,
+            only: None,
         }
     }
 }
@@ -119,6 +123,20 @@ pub(super) async fn images(
             &services,
         )?;
     }
+    let mut images: BTreeMap<String, String> = BTreeMap::new();
+    if let Some(named) = args.only {
+        check_names(&spec, named)?;
+        let running = current_revision(context, &spec.name).await?;
+
+        // A service without an image needs a build, or the files would not resolve.
+        for (name, current) in running.into_iter().flat_map(|revision| revision.images) {
+            let is_kept = |service: &mut ServiceBuild| service.build.service == name.as_str();
+            if !named.contains(&name) && services.extract_if(.., is_kept).count() > 0 {
+                images.insert(name.to_string(), current.image);
+            }
+        }
+    }
+
     let mut on_node = BTreeMap::new();
     if let Some(node) = args.on {
         check_for_node(&Vec::from_iter(
@@ -129,7 +147,6 @@ pub(super) async fn images(
         }
     }
 
-    let mut images: BTreeMap<String, String> = BTreeMap::new();
     for service in &services {
         let build = &service.build;
         let options = BuildOptions::of(service, &architectures(context, args.on).await?);

@@ -1,18 +1,22 @@
 //! `jaco deploy`: deploys a directory with a compose file in one command and prints its URLs.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use jaco_client::project::{self, JACO, Manifests};
 use jaco_core::error::{Error, ErrorCode};
+use jaco_core::id::ServiceName;
+use jaco_core::manifest::spec::DeploymentSpec;
 use jaco_core::manifest::{Builds, DomainChoice};
 use jaco_core::shell::Suggestion;
 
 use super::project_path::require_manifest;
 use super::{apply, init};
-use crate::args::{Apply, DeployArgs};
+use crate::args::{Apply, DeployArgs, manifest_of};
 use crate::{Context, Failure, exit};
 
 pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), Failure> {
+    let services = take_services(context, &mut args)?;
     enter_project(&mut args)?;
 
     // An environment needs files that cannot be generated.
@@ -30,6 +34,7 @@ pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), F
         build: (!args.no_build).then_some(args.build_flags),
         keeps_builds: args.no_build,
         move_in: args.move_in,
+        services,
         flags: args.flags,
     };
     let manifests = match generated {
@@ -46,6 +51,55 @@ pub(crate) async fn run(context: &Context, mut args: DeployArgs) -> Result<(), F
         "Next: `jaco status {name}`, `jaco logs {name}/<service>`"
     ));
     Ok(())
+}
+
+/// Sets the project from the first word if that is one, and returns the others as services.
+///
+/// In a project, `web` is the service even if a folder `web` has its sources.
+fn take_services(context: &Context, args: &mut DeployArgs) -> Result<BTreeSet<ServiceName>, Error> {
+    // Files with mistakes lead to the apply, which reports them.
+    let is_declared = |name: &str| {
+        let spec = local_spec(context, args, Path::new(JACO)).ok().flatten();
+        spec.is_none_or(|spec| spec.services.contains_key(name))
+    };
+    let is_service = |word: &Path| {
+        Path::new(JACO).exists()
+            && word.file_name() == Some(word.as_os_str())
+            && word.extension().is_none_or(|extension| extension != "yaml")
+            && !word.is_file()
+            && !word.join(JACO).exists()
+            && (!word.is_dir() || is_declared(&word.to_string_lossy()))
+    };
+
+    let mut words = args.words.iter().peekable();
+    let project = words.next_if(|word| !is_service(word));
+    let jaco = project.cloned().map_or_else(|| JACO.into(), manifest_of);
+
+    let services = BTreeSet::from_iter(words.map(|word| ServiceName::new(word.to_string_lossy())));
+    if !services.is_empty() && args.flags.pull {
+        let message = "--pull applies to all services; for one, run `jaco image update <service>`";
+        return Err(Error::invalid("--pull", message));
+    }
+
+    args.jaco = jaco;
+    Ok(services)
+}
+
+/// Resolves a project without the cluster. Returns `None` if its files have mistakes.
+fn local_spec(
+    context: &Context,
+    args: &DeployArgs,
+    jaco: &Path,
+) -> Result<Option<DeploymentSpec>, Error> {
+    let flags = &args.flags;
+    let environment = context.environment.as_deref();
+
+    let mut manifests =
+        project::read_environment(jaco, &flags.files.compose, environment, flags.strict)?;
+    manifests.inputs_mut().is_offline = true;
+    Ok(manifests
+        .resolve(&flags.files.profiles, flags.strict, Builds::Assumed)
+        .spec)
 }
 
 /// Changes to the project's folder, and adjusts the paths of the arguments to it.
@@ -78,19 +132,8 @@ fn enter_project(args: &mut DeployArgs) -> Result<(), Failure> {
 /// Checks that the existing `jaco.yaml` has the route that `--domain` asks for, so that the same
 /// command can be repeated.
 fn check_domain(context: &Context, args: &DeployArgs, text: &str) -> Result<(), Failure> {
-    let mut manifests = project::read_environment(
-        &args.jaco,
-        &args.flags.files.compose,
-        context.environment.as_deref(),
-        args.flags.strict,
-    )?;
-    manifests.inputs_mut().is_offline = true;
-    let resolved = manifests.resolve(
-        &args.flags.files.profiles,
-        args.flags.strict,
-        Builds::Assumed,
-    );
-    let (Some(spec), Some(choice)) = (resolved.spec, DomainChoice::parse(text)) else {
+    let spec = local_spec(context, args, &args.jaco)?;
+    let (Some(spec), Some(choice)) = (spec, DomainChoice::parse(text)) else {
         // The apply reports what is wrong with the files.
         return Ok(());
     };

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::opened_backup::with_copy;
 use super::{target, waiting};
-use crate::args::{Exec, RunArgs, WaitArgs};
+use crate::args::{Exec, ProcessArgs, RunArgs, WaitArgs};
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, exit, printer};
 
@@ -52,15 +52,7 @@ pub(crate) async fn exec(context: &Context, mut args: Exec) -> Result<(), Failur
         args.command.push("sh".to_owned());
     }
 
-    let run = async |target| {
-        let start = messages::ExecStart {
-            target,
-            command: with_variables(args.env, args.command),
-            user: args.user.unwrap_or_default(),
-            ..messages::ExecStart::default()
-        };
-        attach(context, start).await
-    };
+    let run = async |target| attach(context, start(target, args.process, args.command)?).await;
 
     if args.backup.is_given() {
         with_copy(context, &target, &args.backup, run).await
@@ -75,23 +67,90 @@ pub(crate) async fn run(context: &Context, args: RunArgs) -> Result<(), Failure>
         return run_now(context, &target, args.waiting).await;
     }
 
-    let start = messages::ExecStart {
-        target,
-        command: with_variables(args.env, args.command),
-        user: args.user.unwrap_or_default(),
-        one_off: true,
-        ..messages::ExecStart::default()
-    };
-    attach(context, start).await
-}
-
-/// Runs the command through `env`, which works with nodes of every version.
-fn with_variables(variables: Vec<String>, command: Vec<String>) -> Vec<String> {
-    if variables.is_empty() {
-        return command;
+    if args.cancel {
+        for id in args.command {
+            cancel(context, &target, id).await?;
+        }
+        return Ok(());
     }
 
-    [vec!["env".to_owned()], variables, command].concat()
+    let start = messages::ExecStart {
+        one_off: true,
+        entrypoint: args
+            .entrypoint
+            .as_deref()
+            .map_or(Ok(Vec::new()), entrypoint)?,
+        ..start(target, args.process, args.command)?
+    };
+    if args.detach {
+        detach(context, start).await
+    } else {
+        attach(context, start).await
+    }
+}
+
+fn start(
+    target: String,
+    process: ProcessArgs,
+    command: Vec<String>,
+) -> Result<messages::ExecStart, Error> {
+    if process
+        .workdir
+        .as_ref()
+        .is_some_and(|path| !path.starts_with('/'))
+    {
+        return Err(Error::invalid(
+            "--workdir",
+            "--workdir must be an absolute path, such as /app",
+        ));
+    }
+
+    Ok(messages::ExecStart {
+        target,
+        command,
+        user: process.user.unwrap_or_default(),
+        environment: process.env.into_iter().collect(),
+        working_dir: process.workdir.unwrap_or_default(),
+        ..messages::ExecStart::default()
+    })
+}
+
+/// Splits `--entrypoint` as a shell would. As in Docker's API, one empty word means none.
+fn entrypoint(text: &str) -> Result<Vec<String>, Error> {
+    match shlex::split(text) {
+        Some(words) if words.is_empty() => Ok(vec![String::new()]),
+        Some(words) => Ok(words),
+        None => Err(Error::invalid(
+            "--entrypoint",
+            "--entrypoint has a quote that is not closed",
+        )),
+    }
+}
+
+/// Starts a run without a client, and waits until its container has started.
+async fn detach(context: &Context, start: messages::ExecStart) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let started = with_retries(|| client.run_detached(start.clone())).await?;
+
+    let id = &started.replica;
+    context.printer.document(&started, |_| format!("{id}\n"))?;
+    context.printer.note(&format!(
+        "Follow it with `jaco logs {id} --follow`; `jaco ps` shows its result"
+    ));
+    Ok(())
+}
+
+async fn cancel(context: &Context, target: &str, replica: String) -> Result<(), Failure> {
+    let client = client(&context.global)?;
+    let request = messages::CancelRunRequest {
+        deployment: target::target(Some(target)).0,
+        replica,
+    };
+
+    let cancelled = with_retries(|| client.cancel_run(request.clone())).await?;
+    context
+        .printer
+        .document(&cancelled, |run| format!("Stopping {}\n", run.replica))
 }
 
 async fn run_now(context: &Context, target: &str, wait: WaitArgs) -> Result<(), Failure> {

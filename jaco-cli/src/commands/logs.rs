@@ -90,7 +90,11 @@ pub(crate) async fn run(context: &Context, args: &Logs) -> Result<(), Failure> {
             } else {
                 line.text.clone()
             };
-            format!("[{}] {at}{text}\n", origin(&line))
+            if args.no_log_prefix {
+                format!("{at}{text}\n")
+            } else {
+                format!("[{}] {at}{text}\n", origin(&line))
+            }
         })?;
     }
 

@@ -31,6 +31,7 @@ mod hook_output;
 pub(crate) mod image;
 pub(crate) mod init;
 mod inputs;
+pub(crate) mod lock;
 pub(crate) mod logs;
 pub(crate) mod maintenance;
 pub(crate) mod mcp;

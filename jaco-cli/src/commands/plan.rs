@@ -289,6 +289,9 @@ fn reasons(detail: &ReplicaDetail) -> String {
         lines.push(format!("  what to do: {}", advice.replace('\n', "\n    ")));
     }
 
+    if detail.has_oom_kill {
+        lines.push("  a process in it was killed for lack of memory".to_owned());
+    }
     lines.push(format!("  restarts: {}", detail.restart_count));
     lines.extend(detail.crashes.iter().map(|crash| {
         let ran = format_duration(Duration::from_secs(crash.ran_seconds));

@@ -1,5 +1,6 @@
 //! `jaco status`: shows or watches deployments, replicas, schedules, routes and certificates.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use jaco_core::status::replica::ReplicaRow;
 use super::cert;
 use super::target::{CommandTarget, deployment_of_environment, local_deployment};
 use super::waiting::read_report;
-use crate::args::StatusArgs;
+use crate::args::{PsArgs, StatusArgs};
 use crate::clock::now;
 use crate::connection::{client, with_retries};
 use crate::printer::{out, row, table, upper};
@@ -49,20 +50,32 @@ pub(crate) async fn run(context: &Context, args: &StatusArgs) -> Result<(), Fail
 }
 
 /// Lists replicas only. Unlike `jaco status`, it defaults to the deployment of the current folder.
-pub(crate) async fn ps(context: &Context, target: Option<&str>) -> Result<(), Failure> {
+pub(crate) async fn ps(context: &Context, args: &PsArgs) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let local = local_deployment(context)?;
-    let request = request(context, target.or(local.as_deref())).await?;
+    let request = request(context, args.target.as_deref().or(local.as_deref())).await?;
 
     let report = with_retries(|| client.report(request.clone())).await?;
     warn_if_stale(context, &report);
 
-    let list = ReplicaList {
-        replicas: report.status.replicas,
-    };
+    let mut rows = report.status.replicas;
+    if !args.status.is_empty() {
+        rows.retain(|row| args.status.iter().any(|state| state == row.state.as_str()));
+    }
+
     context
         .printer
-        .document(&list, |list| replicas(&list.replicas))
+        .document(&ReplicaList { replicas: rows }, |list| {
+            let rows = list.replicas.iter();
+            if args.services {
+                let services = BTreeSet::from_iter(rows.map(|row| format!("{}\n", row.service)));
+                services.into_iter().collect()
+            } else if context.global.quiet {
+                rows.map(|row| format!("{}\n", row.id)).collect()
+            } else {
+                replicas(&list.replicas)
+            }
+        })
 }
 
 /// Builds the request for a target, or for all deployments.

@@ -37,6 +37,7 @@ pub enum EntryRequirement<'a> {
 /// Returns the author or right that `command` requires.
 pub fn need(command: &Command) -> EntryRequirement<'_> {
     let deploy = |name| EntryRequirement::Role(Role::Deploy, Some(name));
+    let operate = |name| EntryRequirement::Role(Role::Operate, Some(name));
     match command {
         Command::Once { command, .. } => need(command),
         Command::ClusterInit(_) => EntryRequirement::Socket,
@@ -111,14 +112,17 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         Command::GoBack(order) if order.saved_release().is_some() => {
             EntryRequirement::Role(Role::Admin, None)
         }
-        Command::GoBack(order) => deploy(&order.deployment),
-        Command::Delete { deployment }
-        | Command::Scale { deployment, .. }
+        Command::GoBack(order) => EntryRequirement::Role(order.role(), Some(&order.deployment)),
+        Command::Scale { deployment, .. }
+        | Command::ScaleTogether(deployment, _)
         | Command::Restart { deployment, .. }
         | Command::Maintenance { deployment, .. }
+        | Command::CancelRun(deployment, _) => operate(deployment),
+        Command::Delete { deployment }
+        | Command::Lock(deployment, _)
+        | Command::Unlock { deployment, .. }
         | Command::SteerUpdate(deployment, _)
         | Command::SteerSource(deployment, _)
-        | Command::ScaleTogether(deployment, _)
         | Command::ApproveCommit(deployment, _)
         | Command::ForgetHostData(deployment, _)
         | Command::ShowSecrets { deployment } => deploy(deployment),

@@ -46,6 +46,7 @@ const fn rpc(path: &'static str, need: Need, is_scoped: bool, command: &'static 
 }
 
 const READ: Need = Need::Role(Role::Read);
+const OPERATE: Need = Need::Role(Role::Operate);
 const DEPLOY: Need = Need::Role(Role::Deploy);
 const ADMIN: Need = Need::Role(Role::Admin);
 
@@ -125,13 +126,20 @@ pub const RPCS: &[Rpc] = &[
     ),
     rpc("Deploy/Plan", READ, true, "plan"),
     rpc("Deploy/Delete", DEPLOY, true, "delete, preview down"),
-    rpc("Deploy/Rollback", DEPLOY, true, "rollback"),
+    rpc(
+        "Deploy/Rollback",
+        OPERATE,
+        true,
+        "rollback; with data, old values or a loss: deploy",
+    ),
     rpc("Deploy/Rollout", READ, true, "rollout status"),
     rpc("Deploy/PromoteRollout", DEPLOY, true, "rollout promote"),
     rpc("Deploy/AbortRollout", DEPLOY, true, "rollout abort"),
-    rpc("Deploy/Scale", DEPLOY, true, "scale, stop, start"),
-    rpc("Deploy/Restart", DEPLOY, true, "restart"),
-    rpc("Deploy/Maintenance", DEPLOY, true, "maintenance"),
+    rpc("Deploy/Scale", OPERATE, true, "scale, stop, start"),
+    rpc("Deploy/Restart", OPERATE, true, "restart"),
+    rpc("Deploy/Maintenance", OPERATE, true, "maintenance"),
+    rpc("Deploy/Lock", DEPLOY, true, "lock"),
+    rpc("Deploy/Unlock", DEPLOY, true, "unlock"),
     rpc("Deploy/Status", READ, true, "status"),
     rpc("Deploy/Get", READ, true, "get, why"),
     rpc("Deploy/History", READ, true, "history"),
@@ -142,6 +150,8 @@ pub const RPCS: &[Rpc] = &[
     rpc("Exec/Run", DEPLOY, true, "exec"),
     rpc("Exec/RunOneOff", DEPLOY, true, "run"),
     rpc("Deploy/RunNow", DEPLOY, true, "run --now"),
+    rpc("Deploy/RunDetached", DEPLOY, true, "run --detach"),
+    rpc("Deploy/CancelRun", OPERATE, true, "run --cancel"),
     rpc("File/List", READ, true, "secret list, config list"),
     rpc(
         "File/Set",
@@ -267,7 +277,7 @@ pub fn check_exposed(rpc: &Rpc, role: Role) -> Result<(), Error> {
         return Ok(());
     }
 
-    let message = "this address serves only tokens and calls of the roles read and deploy; \
+    let message = "this address serves only tokens and calls of the roles below admin; \
                    admins use a node's own API port, its socket or SSH";
     Err(Error::new(ErrorCode::PermissionDenied, message).with("right", "a node's own address"))
 }

@@ -217,13 +217,13 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         port: Option<u16>,
     },
-    /// Starts a one-off container of a service. The caller is attached through `attendant`.
+    /// Starts a one-off container of a service. The caller is attached through `attendant`, if any.
     OneOff {
         deployment: DeploymentName,
         service: ServiceName,
         #[serde(flatten)]
         wanted: OneOffRequest,
-        attendant: NodeName,
+        attendant: Option<NodeName>,
     },
     /// Starts a run of a scheduled service immediately.
     RunNow {
@@ -234,6 +234,15 @@ pub enum Command {
     OneOffEnd {
         deployment: DeploymentName,
         replica: ReplicaId,
+    },
+    /// Stops a detached or scheduled run.
+    CancelRun(DeploymentName, ReplicaId),
+    /// Reserves the releases of a deployment for the caller, with a message for the others.
+    Lock(DeploymentName, String),
+    /// Ends that. Another identity needs `force`.
+    Unlock {
+        deployment: DeploymentName,
+        force: bool,
     },
     /// Records failed logins on a node and their source address.
     LoginFailed {

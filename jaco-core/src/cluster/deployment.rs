@@ -1,6 +1,7 @@
 //! Deployments: their revisions, rollouts and replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +42,24 @@ pub struct Maintenance {
     pub message: String,
     /// Maximum time for which a request waits for the maintenance to end.
     pub hold: Option<Duration>,
+}
+
+/// The reservation of a deployment's releases by one identity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DeployLock {
+    pub(crate) holder: Identity,
+    pub(crate) message: String,
+    pub(crate) since: Timestamp,
+}
+
+impl fmt::Display for DeployLock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "locked by {} since {}: {}",
+            self.holder, self.since, self.message
+        )
+    }
 }
 
 /// The wait of a deployment's requests during a volume move.
@@ -95,6 +114,8 @@ pub struct Deployment {
     /// Set while the routes are closed by `jaco maintenance on`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<Maintenance>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lock: Option<DeployLock>,
     /// Set while requests wait for the services that a volume move has interrupted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) move_hold: Option<MoveHold>,
@@ -169,6 +190,7 @@ rows!(Deployment {
         scheduled,
         ground,
         maintenance,
+        lock,
         move_hold,
         page_check,
         failed_runs,
@@ -300,13 +322,21 @@ impl Deployment {
         let own = self.one_offs.range(service.one_off(0)..);
         let own = own.take_while(|(name, _)| name.base() == *service);
         own.map(|(_, one_off)| one_off)
-            .filter(|one_off| one_off.attendant.is_none())
+            .filter(|one_off| !one_off.is_manual())
+    }
+
+    /// Returns true once a run's process has exited, or its record is gone.
+    pub(crate) fn has_run_ended(&self, run: &OneOff) -> bool {
+        let replica = self.replicas.get(&run.replica);
+        run.is_placed && replica.is_none_or(|replica| replica.has_ended())
     }
 
     /// Returns true if the output of `replica` belongs in the logs of `service`.
     pub fn has_log_of(&self, service: &ServiceName, replica: &Replica) -> bool {
-        let is_run = || self.runs_of(service).any(|run| run.replica == replica.id);
-        replica.service == *service || is_run()
+        let run = self.one_offs.get(&replica.service);
+
+        replica.service == *service
+            || run.is_some_and(|run| run.attendant.is_none() && replica.service.base() == *service)
     }
 
     /// Returns the containers of the synchronous standbys.

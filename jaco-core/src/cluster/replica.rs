@@ -138,6 +138,9 @@ pub struct Observation {
     /// The reason why it is in this state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
+    /// True if the kernel has killed one of its processes for memory, and it has kept running.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_oom_kill: bool,
     /// The mount paths of its anonymous volumes that outlive the container.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub volumes: BTreeSet<String>,

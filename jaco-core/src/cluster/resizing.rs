@@ -106,7 +106,7 @@ impl ResizedSpec {
         self.with_sizes(deployment, |name, _, _| deployment.is_stopped(name))
     }
 
-    fn with_sizes(
+    pub(crate) fn with_sizes(
         mut self,
         deployment: &Deployment,
         is_kept: impl Fn(&ServiceName, &ServiceSpec, ServiceSize) -> bool,

@@ -28,6 +28,8 @@ use jaco_manifest::as_text;
 pub enum Role {
     /// Grants read-only access to deployments.
     Read,
+    /// Can restart, scale and roll back deployments, but reads no secret.
+    Operate,
     /// Grants the right to change deployments.
     #[default]
     Deploy,
@@ -37,12 +39,13 @@ pub enum Role {
 
 impl Role {
     /// All roles, from least to most privileged.
-    pub const ALL: [Role; 3] = [Role::Read, Role::Deploy, Role::Admin];
+    pub const ALL: [Role; 4] = [Role::Read, Role::Operate, Role::Deploy, Role::Admin];
 
     /// Returns the name in snake_case.
     pub fn as_str(self) -> &'static str {
         match self {
             Role::Read => "read",
+            Role::Operate => "operate",
             Role::Deploy => "deploy",
             Role::Admin => "admin",
         }

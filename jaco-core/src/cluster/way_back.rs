@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::migrations::MigrationVersions;
 pub use super::resizing::RollbackScope;
 use super::restore_options::RestoreOptions;
+use super::rights::Role;
 use super::variables::VariablesBasis;
 use super::volume_copies::Transfer;
 use crate::id::DeploymentName;
@@ -100,6 +101,23 @@ impl RollbackOrder {
             deployment,
             target,
             terms: RollbackTerms::default(),
+        }
+    }
+
+    /// Returns the role that the order needs. `operate` changes only code, and no data or value.
+    pub(crate) fn role(&self) -> Role {
+        let is_code_only = matches!(
+            self.target,
+            RollbackTarget::Revision {
+                scope: RollbackScope::Release | RollbackScope::Revision,
+                ..
+            }
+        );
+
+        if is_code_only && !self.terms.takes_old_values && self.terms.accepted.is_empty() {
+            Role::Operate
+        } else {
+            Role::Deploy
         }
     }
 

@@ -30,6 +30,7 @@
 pub mod decide;
 pub mod inheritance;
 pub mod losses;
+pub mod named_services;
 pub mod postgres;
 pub mod previews;
 pub mod rebuilt;

@@ -44,8 +44,8 @@ use crate::cluster::sources::GitSource;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::VolumeAccess;
 use crate::deployments::decide::{
-    crashes, deleted, deploy, failed_runs, files, image_updates, maintenance, move_holds, one_offs,
-    previews, releases, schedule, settings, sources, usage, variables,
+    crashes, deleted, deploy, failed_runs, files, image_updates, locks, maintenance, move_holds,
+    one_offs, previews, releases, schedule, settings, sources, usage, variables,
 };
 use crate::deployments::rollouts::{job_reruns, lifecycle, update_actions, updates};
 use crate::deployments::{rules, way_back};
@@ -91,6 +91,7 @@ pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
     }
 
     releases::record_served(&mut next, &caller.rights);
+    locks::check(&next, &caller.identity, command)?;
     rules::check(&next, &caller, command)?;
     let outcome = run(&mut next, &caller, command)?;
     sync_pairs::update(&mut next);
@@ -312,7 +313,16 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             service,
             wanted,
             attendant,
-        } => one_offs::begin(state, caller, (deployment, service), wanted, attendant),
+        } => one_offs::begin(
+            state,
+            caller,
+            (deployment, service),
+            wanted,
+            attendant.as_ref(),
+        ),
+        Command::CancelRun(name, replica) => one_offs::cancel(state, identity, name, replica),
+        Command::Lock(name, message) => locks::lock(state, identity, name, message),
+        Command::Unlock { deployment, force } => locks::unlock(state, identity, deployment, *force),
         Command::RunNow {
             deployment,
             service,

@@ -1,5 +1,7 @@
 //! Runs commands in this node's containers (`jaco exec`).
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 
 use super::RuntimeError;
@@ -50,6 +52,9 @@ pub struct ExecRequest {
     pub terminal: Option<TerminalSize>,
     /// A user name or id. Defaults to the container's user.
     pub user: Option<String>,
+    /// Variables in addition to those of the container.
+    pub environment: BTreeMap<String, String>,
+    pub working_dir: Option<String>,
 }
 
 /// An input event for a running command.

@@ -17,6 +17,7 @@ use super::container_runtime::{Archive, ImageEvents};
 use super::{NodeApi, NodeError, RuntimeError};
 use crate::access::Caller;
 use crate::cluster::incidents::ReceiverKind;
+use crate::cluster::one_off::OneOffRequest;
 use crate::cluster::registry_logins::RegistryName;
 use crate::cluster::sources::{GitSource, SourceApply};
 use crate::cluster::{ClusterState, Command, Outcome};
@@ -172,7 +173,7 @@ pub trait DeploymentCalls: Send + Sync + 'static {
         &self,
         caller: &Caller,
         of: (DeploymentName, ServiceName),
-        request: &ExecRequest,
+        request: OneOffRequest,
         input: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, Error>;
 

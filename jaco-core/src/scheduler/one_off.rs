@@ -1,5 +1,6 @@
 //! Plans one-off containers, which are placed once and removed when they are no longer needed.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::deployment_plan::{DeploymentPlan, is_gone};
@@ -18,10 +19,12 @@ use crate::time::Timestamp;
 /// Time for which an attached one-off container is kept after it exits, if its client has
 /// disappeared.
 const ORPHAN_TTL: Duration = Duration::from_secs(600);
+/// Time for which a detached one is kept after it exits, so that `jaco ps` shows its result.
+const DETACHED_TTL: Duration = Duration::from_secs(24 * 3_600);
 /// Time for which a hook is kept after it exits, so that `jaco deploy` can read its output.
 const HOOK_TTL: Duration = Duration::from_secs(10);
 
-/// Number of finished scheduled runs that are kept, with their logs.
+/// Number of finished runs that are kept for each schedule, and of detached ones.
 const KEPT_RUNS: usize = 5;
 
 /// Plans the next step for one one-off container.
@@ -68,7 +71,7 @@ pub(super) fn plan<'a>(
 
 fn is_ready(plan: &DeploymentPlan<'_, '_>, name: &ServiceName, one_off: &OneOff) -> bool {
     match one_off.kind(name) {
-        RunKind::Attached(_) => true,
+        RunKind::Attached(_) | RunKind::Detached => true,
         RunKind::Scheduled => !has_to_wait(plan, &name.base()),
         // `hooks::plan` places these, in their order.
         RunKind::Hook(_) => false,
@@ -118,6 +121,7 @@ pub(super) fn expiries(deployment: &Deployment) -> impl Iterator<Item = Timestam
 fn expires_at(deployment: &Deployment, one_off: &OneOff, replica: &Replica) -> Option<Timestamp> {
     let ttl = match one_off.kind(&replica.service) {
         RunKind::Attached(_) => ORPHAN_TTL,
+        RunKind::Detached => DETACHED_TTL,
         RunKind::Scheduled => return None,
         RunKind::Hook(_) if !replica.has_ended() => return deployment.hook_deadline(replica),
         RunKind::Hook(_) => HOOK_TTL,
@@ -132,7 +136,7 @@ fn is_kept(state: &ClusterState, one_off: &OneOff, replica: &Replica) -> bool {
     let is_member = state.nodes.contains_key(&replica.node);
     let is_awaited = match one_off.kind(&replica.service) {
         RunKind::Attached(_) => runs_behind_slow_engine(state, replica),
-        RunKind::Scheduled | RunKind::Hook(_) => true,
+        RunKind::Detached | RunKind::Scheduled | RunKind::Hook(_) => true,
     };
 
     is_awaited && !replica.is_stopped() && is_member
@@ -151,24 +155,31 @@ fn is_over(
             let condition = state.nodes.get(attendant).map(|node| node.condition);
             condition != Some(NodeCondition::Reachable)
         }
+        RunKind::Detached => {
+            let detached = deployment.one_offs.values().filter(|run| run.is_detached);
+            is_superseded(deployment, detached, one_off)
+        }
         RunKind::Hook(_) => hooks::is_unneeded(deployment, name, one_off),
         RunKind::Scheduled => {
             let service = name.base();
             let spec = deployment.spec().services.get(&service);
             let is_scheduled = spec.is_some_and(ServiceSpec::is_triggered);
-            !is_scheduled || is_superseded(deployment, &service, one_off)
+            !is_scheduled || is_superseded(deployment, deployment.runs_of(&service), one_off)
         }
     };
     one_off.is_over || is_unneeded()
 }
 
-/// Returns true for a finished run once [`KEPT_RUNS`] later runs have finished too.
-fn is_superseded(deployment: &Deployment, service: &ServiceName, one_off: &OneOff) -> bool {
+/// Returns true for a finished run once [`KEPT_RUNS`] later ones of `runs` have finished too.
+fn is_superseded<'a>(
+    deployment: &Deployment,
+    runs: impl Iterator<Item = &'a Arc<OneOff>>,
+    one_off: &OneOff,
+) -> bool {
     let has_ended = |one_off: &OneOff| {
         let replica = deployment.replicas.get(&one_off.replica);
         replica.is_some_and(|replica| replica.has_ended())
     };
-    let later = deployment.runs_of(service);
-    let later = later.filter(|it| it.number > one_off.number && has_ended(it));
+    let later = runs.filter(|run| run.number > one_off.number && has_ended(run));
     has_ended(one_off) && later.count() >= KEPT_RUNS
 }

@@ -181,6 +181,9 @@ pub struct ReplicaDetail {
     /// The latest crashes, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crashes: Vec<ReplicaCrash>,
+    /// True if the kernel has killed a process in the running container for lack of memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_oom_kill: bool,
     pub placed_at: Timestamp,
     /// The node that this replica was relocated from because it failed only there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -413,6 +416,7 @@ pub fn detail(state: &ClusterState, id: &ReplicaId) -> Result<ReplicaDetail, Err
         spec_hash: replica.spec_hash.clone(),
         restart_count: replica.restarts.total,
         crashes: replica.crashes.clone(),
+        has_oom_kill: replica.observed.has_oom_kill,
         placed_at: replica.placed_at,
         fled_from: replica.fled_from.clone(),
         depends_on: gates.collect(),

@@ -22,17 +22,19 @@ use revisions::commit_revision;
 
 use crate::access::{Caller, Role};
 use crate::cluster::deployment::Maintenance;
+use crate::cluster::one_off::OneOffRequest;
 use crate::cluster::update_action::UpdateAction;
-use crate::cluster::{ClusterState, Command, Outcome};
+use crate::cluster::{ClusterState, Command};
 use crate::deployments::decide::deploy::admits;
 use crate::deployments::rollouts::report;
 use crate::deployments::view::changes::AppliedRevision;
 use crate::deployments::view::deployment::{self, DeploymentDetail};
+use crate::deployments::view::one_off::has_started;
 use crate::deployments::view::revision_diff::{self, RevisionDiff, RevisionRange};
 use crate::deployments::{inheritance, losses, rules};
 use crate::error::{Error, ErrorCode};
 use crate::forecast::{self, Forecast, Scenario};
-use crate::id::{DeploymentName, NodeName, ServiceName};
+use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
 use crate::images::digests;
 use crate::ingress::view::domain_reach;
 use crate::manifest::spec::DeploymentSpec;
@@ -232,10 +234,50 @@ pub trait UseCases: StateCalls + DeploymentCalls {
             deployment: deployment.clone(),
             service,
         };
-        match self.write(caller, command).await? {
-            Outcome::OneOff { replica } => Ok(RunStarted { replica }),
-            other => Err(Error::internal(format!("unexpected outcome {other:?}"))),
+        RunStarted::of(self.write(caller, command).await?)
+    }
+
+    /// Starts a one-off container that runs without a client, and waits for its start.
+    async fn run_detached(
+        &self,
+        caller: &Caller,
+        (deployment, service): (DeploymentName, ServiceName),
+        wanted: OneOffRequest,
+    ) -> Result<RunStarted, Error> {
+        let name = deployment.clone();
+        let command = Command::OneOff {
+            deployment,
+            service,
+            wanted,
+            attendant: None,
+        };
+        let started = RunStarted::of(self.write(caller, command).await?)?;
+
+        // A run that has been reported as failed must not start later.
+        if let Err(error) = self.await_run(&name, &started.replica).await {
+            let unnumbered = Caller {
+                write_id: None,
+                ..caller.clone()
+            };
+            drop(
+                self.write(&unnumbered, Command::CancelRun(name, started.replica))
+                    .await,
+            );
+            return Err(error);
         }
+        Ok(started)
+    }
+
+    /// Waits until a one-off container has started. Fails if it never will.
+    async fn await_run(&self, deployment: &DeploymentName, run: &ReplicaId) -> Result<(), Error> {
+        // Another member may have committed the command, so catch up first.
+        let mut state = self.state(true).await.map_err(Error::after_change)?;
+
+        while !has_started(&state, deployment, run)? {
+            self.changed_after(state.index).await;
+            state = self.state(false).await?;
+        }
+        Ok(())
     }
 
     /// Returns a deployment of the `visible` state with its manifests. Showing secrets requires

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::Outcome;
 use crate::cluster::incidents::ReceiverKind;
 use crate::cluster::registry_logins::RegistryName;
+use crate::error::Error;
 use crate::id::{DeploymentName, Domain, Identity, NodeName, ReceiverName, ReplicaId};
 use crate::manifest::spec::FileKind;
 use crate::members::view::keys::{NodeExposure, Rotation};
@@ -96,6 +98,33 @@ pub struct DeploymentDeleting {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunStarted {
     pub replica: ReplicaId,
+}
+
+impl RunStarted {
+    /// Reads the outcome of a command that starts a one-off container.
+    ///
+    /// # Errors
+    ///
+    /// `internal` for any other outcome.
+    pub fn of(outcome: Outcome) -> Result<Self, Error> {
+        match outcome {
+            Outcome::OneOff { replica } => Ok(Self { replica }),
+            other => Err(Error::internal(format!("unexpected outcome {other:?}"))),
+        }
+    }
+}
+
+/// The output of `jaco run --cancel`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RunCancelled {
+    pub replica: ReplicaId,
+}
+
+/// The output of `jaco lock` and `jaco unlock`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LockSet {
+    pub deployment: DeploymentName,
+    pub locked: bool,
 }
 
 /// The output of `jaco cert renew`.

@@ -26,7 +26,10 @@ pub fn plan(state: &ClusterState, order: &RollbackOrder) -> Result<RollbackPlan,
     let proposal = Proposal::trusted(state, state.clock, command);
 
     let plan = describe(state, order)?;
-    decide(&mut state.clone(), &proposal)?;
+    decide(
+        &mut crate::deployments::decide::locks::without_locks(state),
+        &proposal,
+    )?;
     Ok(plan)
 }
 
@@ -43,7 +46,7 @@ pub async fn roll_back(
 ) -> Result<AppliedRevision, Error> {
     let name = &order.deployment;
     let before = plane.state(true).await?;
-    caller.require(&before, Role::Deploy, Some(name))?;
+    caller.require(&before, order.role(), Some(name))?;
 
     let command = Command::go_back(order.clone());
     let mut applied = commit_revision(plane, caller, name, command).await?;

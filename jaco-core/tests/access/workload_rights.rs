@@ -121,7 +121,7 @@ fn prepare(cluster: &mut Cluster, word: &str, example: Command) -> Command {
             deployment,
             service,
             wanted: OneOffRequest::default(),
-            attendant: NodeName::new("n1"),
+            attendant: Some(NodeName::new("n1")),
         },
         other => panic!("no test for `jaco {other}`"),
     }

@@ -70,6 +70,23 @@ fn problems(cluster: &Cluster, kind: ProblemKind) -> Vec<String> {
 }
 
 #[test]
+fn process_that_is_killed_for_memory_is_a_problem() {
+    let mut cluster = shop(1);
+    let replica = cluster.state.replicas().next().unwrap().clone();
+    let mut report = seen(&replica, ReplicaState::Running);
+    report.observation.has_oom_kill = true;
+    cluster.must(Command::Observe {
+        node: replica.node.clone(),
+        observations: vec![report],
+    });
+
+    assert_eq!(
+        problems(&cluster, ProblemKind::OutOfMemory),
+        ["a process in shop-web-1 was killed for lack of memory"]
+    );
+}
+
+#[test]
 fn latest_crashes_outlive_their_containers() {
     let mut cluster = shop(1);
     for seconds in 11..=17 {
@@ -137,6 +154,7 @@ fn job_is_a_problem_until_a_run_succeeds() {
     cluster.now = Timestamp::parse("2026-01-10T12:00:00Z").unwrap();
     let mut report = service(0, "a");
     report.schedule = Some(Schedule {
+        timeout: None,
         cron: "30 3 * * *".to_owned(),
         timezone: "Europe/Berlin".to_owned(),
         concurrency: Concurrency::Forbid,

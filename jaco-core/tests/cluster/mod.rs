@@ -3,6 +3,7 @@
 mod attempts_props;
 mod claims_props;
 mod cluster_props;
+mod colleagues;
 mod completed_writes;
 mod crashes;
 mod failed_runs;

@@ -301,7 +301,7 @@ fn one_off_has_the_version_that_serves() {
         deployment: "shop".into(),
         service: "web".into(),
         wanted: OneOffRequest::default(),
-        attendant: "n1".into(),
+        attendant: Some("n1".into()),
     });
     run(&mut cluster);
     let revisions = Vec::from_iter(hooks(&cluster).iter().map(|replica| replica.revision));

@@ -43,7 +43,7 @@ fn begin(service: &str, command: &[&str], node: &str) -> Command {
             command: command.iter().map(|&word| word.to_owned()).collect(),
             ..OneOffRequest::default()
         },
-        attendant: NodeName::new(node),
+        attendant: Some(NodeName::new(node)),
     }
 }
 
@@ -109,6 +109,31 @@ fn one_off_runs_next_to_its_service_and_is_cleaned_up() {
     assert_eq!(lasting(&cluster), before);
     assert_eq!(cluster.state.replicas().count(), before.len());
     assert_eq!(begun(&mut cluster, "db").as_str(), "shop-db-run2");
+}
+
+#[test]
+fn detached_run_outlives_a_deploy_until_it_is_cancelled() {
+    let mut cluster = Cluster::of(2);
+    cluster.deploy(shop(1, "1")).unwrap();
+    cluster.settle();
+
+    let mut detached = begin("web", &["backfill"], "n1");
+    if let Command::OneOff { attendant, .. } = &mut detached {
+        *attendant = None;
+    }
+    cluster.must(detached);
+    cluster.deploy(shop(1, "2")).unwrap();
+    cluster.settle();
+
+    let id = ReplicaId::new("shop-web-run1");
+    assert_eq!(found(&cluster, &id).state(), ReplicaState::Running);
+    assert_eq!(deployed(&cluster).runs_of(&"web".into()).count(), 0);
+
+    let replica = lasting(&cluster).pop_first().unwrap();
+    assert!(cluster.apply(Command::CancelRun(name(), replica)).is_err());
+    cluster.must(Command::CancelRun(name(), id));
+    cluster.settle();
+    assert!(deployed(&cluster).one_offs.is_empty());
 }
 
 #[test]

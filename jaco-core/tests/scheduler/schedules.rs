@@ -26,6 +26,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 fn schedule(cron: &str, timezone: &str, concurrency: Concurrency) -> Schedule {
     Schedule {
+        timeout: None,
         cron: cron.to_owned(),
         timezone: timezone.to_owned(),
         concurrency,

@@ -7,8 +7,10 @@ use async_trait::async_trait;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::command::ApplyOrigin;
 use jaco_core::cluster::files::bind;
+use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::sources::GitSource;
 use jaco_core::cluster::{ClusterState, Command, Outcome, Proposal};
+use jaco_core::deployments::named_services::limited_spec;
 use jaco_core::deployments::view::changes::{AppliedRevision, changes};
 use jaco_core::deployments::view::source_commits::CommitPlan;
 use jaco_core::deployments::{inheritance, losses, previews, rules};
@@ -26,7 +28,7 @@ use jaco_core::manifest::bundle::take_bytes;
 use jaco_core::manifest::spec::{DeploymentSpec, FileKind};
 use jaco_core::manifest::{Bundle, parse};
 use jaco_core::notice::Notice;
-use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs, ExecRequest};
+use jaco_core::ports::container_exec::{ExecInputs, ExecOutputs};
 use jaco_core::ports::container_runtime::{Archive, ImageEvents};
 use jaco_core::ports::control_plane::{DeployOptions, DeploymentCalls, Parts, StateCalls};
 use jaco_core::ports::git::GitClient;
@@ -47,7 +49,7 @@ impl DeploymentCalls for LocalControlPlane {
         &self,
         caller: &Caller,
         of: (DeploymentName, ServiceName),
-        request: &ExecRequest,
+        request: OneOffRequest,
         input: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, Error> {
         self.run_one_off(caller, of, request, input).await
@@ -170,10 +172,11 @@ impl DeploymentCalls for LocalControlPlane {
                 .deployments
                 .get(&spec.name)
                 .filter(|deployment| !deployment.deleting);
-            let changes = changes(old.map(|old| old.spec().as_ref()), &spec);
-            Ok((spec, changes))
+            let limited = limited_spec(&before, &bundle, &spec)?;
+            let changes = changes(old.map(|old| old.spec().as_ref()), &limited);
+            Ok((bundle, spec, changes))
         };
-        let (spec, changes) = self.ports.compute.run(compare).await?;
+        let (bundle, spec, changes) = self.ports.compute.run(compare).await?;
 
         if let Some(of_preview) = of_preview {
             notices.extend(of_preview);

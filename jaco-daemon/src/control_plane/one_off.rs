@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::access::{Author, Caller};
+use jaco_core::cluster::Command;
 use jaco_core::cluster::one_off::OneOffRequest;
-use jaco_core::cluster::{Command, Outcome};
-use jaco_core::deployments::view::one_off::has_started;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::{DeploymentName, ReplicaId, ServiceName};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_exec::{ExecInputs, ExecOutput, ExecOutputs, ExecRequest, Process};
 use jaco_core::ports::control_plane::StateCalls;
+use jaco_core::use_cases::UseCases;
+use jaco_core::use_cases::receipt::RunStarted;
 
 use super::LocalControlPlane;
 use crate::member::LocalMember;
@@ -28,21 +29,18 @@ impl LocalControlPlane {
         &self,
         caller: &Caller,
         (deployment, service): (DeploymentName, ServiceName),
-        request: &ExecRequest,
+        request: OneOffRequest,
         input: Box<dyn ExecInputs>,
     ) -> Result<Box<dyn ExecOutputs>, Error> {
         let membership = self.require_member()?;
         self.end_abandoned().await?;
 
+        let terminal = request.terminal;
         let command = Command::OneOff {
             deployment: deployment.clone(),
             service,
-            wanted: OneOffRequest {
-                command: request.command.clone(),
-                user: request.user.clone(),
-                terminal: request.terminal,
-            },
-            attendant: self.node(),
+            wanted: request,
+            attendant: Some(self.node()),
         };
 
         let caller = caller.clone();
@@ -51,28 +49,20 @@ impl LocalControlPlane {
         // Use a separate task, so that the guard is created and cleans up even if the caller
         // disconnects during the write.
         let started = self.ports.executor.complete(async move {
-            match membership.write(&caller, command).await? {
-                Outcome::OneOff { replica } => Ok(KeepAliveGuard {
-                    member: membership.member.clone(),
-                    deployment: name,
-                    replica,
-                }),
-                other => Err(Error::internal(format!("unexpected outcome {other:?}"))),
-            }
+            let started = RunStarted::of(membership.write(&caller, command).await?)?;
+            Ok::<_, Error>(KeepAliveGuard {
+                member: membership.member.clone(),
+                deployment: name,
+                replica: started.replica,
+            })
         });
         let guard = started.await??;
         let replica = guard.replica.clone();
-
-        // Another member may have committed the command, so catch up first.
-        let mut state = self.state(true).await.map_err(Error::after_change)?;
-        while !has_started(&state, &deployment, &replica)? {
-            self.changed_after(state.index).await;
-            state = self.state(false).await?;
-        }
+        self.await_run(&deployment, &replica).await?;
 
         let request = ExecRequest {
             process: Process::Own,
-            terminal: request.terminal,
+            terminal,
             ..ExecRequest::default()
         };
         let outputs = self.exec(&replica, &request, input).await;

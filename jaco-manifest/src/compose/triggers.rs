@@ -72,6 +72,7 @@ fn timed(view: View<'_>) -> Option<ComposeJob> {
         cron: cron?,
         timezone: timezone.unwrap_or_else(|| "UTC".to_owned()),
         concurrency: Concurrency::Forbid,
+        timeout: None,
     });
     Some(job)
 }

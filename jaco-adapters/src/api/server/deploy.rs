@@ -21,7 +21,7 @@ use jaco_core::deployments::view::promotion::{RunningImages, running_images};
 use jaco_core::deployments::view::revision_diff::{RevisionDiff, RevisionRange};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::forecast::Forecast;
-use jaco_core::id::{DeploymentName, Domain, NodeName, ServiceName};
+use jaco_core::id::{DeploymentName, Domain, NodeName, ReplicaId, ServiceName};
 use jaco_core::images::push::PushedImage;
 use jaco_core::images::view::image::ImagePush;
 use jaco_core::images::view::image_transfer::{ImageEvent, PushPlan};
@@ -293,8 +293,9 @@ impl Deploy for Api {
         let deployment = DeploymentName::new(request.deployment);
         let service = non_empty(request.service);
 
-        if !request.expected_files.is_empty() {
-            self.require(&caller, Role::Deploy, &deployment).await?;
+        // The answer would confirm the guessed content of a secret file.
+        if !request.expected_files.is_empty() && caller.rights.has(Role::Deploy, Some(&deployment))
+        {
             let state = self.visible_state(&caller, true).await?;
             let running = state.deployment(&deployment).map_err(refuse)?;
             losses::check_unedited(running, &request.expected_files).map_err(refuse)?;
@@ -320,6 +321,56 @@ impl Deploy for Api {
             .control_plane
             .set_maintenance(&caller, deployment, mode);
         answer(&set.await.map_err(refuse)?)
+    }
+
+    async fn lock(&self, request: Request<proto::LockRequest>) -> JsonReply<receipt::LockSet> {
+        let (caller, request) = self.authenticated(request)?;
+        let deployment = DeploymentName::new(request.deployment);
+
+        self.write(&caller, Command::Lock(deployment.clone(), request.message))
+            .await?;
+        answer(&receipt::LockSet {
+            deployment,
+            locked: true,
+        })
+    }
+
+    async fn unlock(&self, request: Request<proto::UnlockRequest>) -> JsonReply<receipt::LockSet> {
+        let (caller, request) = self.authenticated(request)?;
+        let deployment = DeploymentName::new(request.deployment);
+        let command = Command::Unlock {
+            deployment: deployment.clone(),
+            force: request.force,
+        };
+
+        self.write(&caller, command).await?;
+        answer(&receipt::LockSet {
+            deployment,
+            locked: false,
+        })
+    }
+
+    async fn run_detached(&self, request: Request<proto::ExecStart>) -> JsonReply<RunStarted> {
+        let (caller, start) = self.authenticated(request)?;
+        let (target, wanted) = crate::api::exec::one_off_request(start)?;
+
+        let started = self.control_plane.run_detached(&caller, target, wanted);
+        answer(&started.await.map_err(refuse)?)
+    }
+
+    async fn cancel_run(
+        &self,
+        request: Request<proto::CancelRunRequest>,
+    ) -> JsonReply<receipt::RunCancelled> {
+        let (caller, request) = self.authenticated(request)?;
+        let replica = ReplicaId::new(request.replica);
+
+        self.write(
+            &caller,
+            Command::CancelRun(request.deployment.as_str().into(), replica.clone()),
+        )
+        .await?;
+        answer(&receipt::RunCancelled { replica })
     }
 
     async fn run_now(&self, request: Request<proto::RunRequest>) -> JsonReply<RunStarted> {

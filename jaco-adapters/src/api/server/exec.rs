@@ -6,13 +6,13 @@ use jaco_client::transport::convert::invalid;
 use jaco_core::access::{Caller, Role};
 use jaco_core::cluster::Command;
 use jaco_core::error::{Error, ErrorCode};
-use jaco_core::id::{DeploymentName, NodeName, ServiceName};
+use jaco_core::id::NodeName;
 use jaco_core::ports::container_exec::{ExecOutputs, Process};
 use jaco_core::status::replica::exec_target;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::{Api, refuse};
-use crate::api::exec::{Outputs, ReceivedInput, outputs, request};
+use crate::api::exec::{Outputs, ReceivedInput, one_off_request, outputs, request};
 use crate::transport::Reply;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::exec_server::Exec;
@@ -68,17 +68,12 @@ impl Exec for Api {
     ) -> Reply<Self::RunOneOffStream> {
         let (caller, mut input) = self.authenticated(call)?;
         let first = input.next().await.transpose()?.unwrap_or_default();
-        let start = first.start.unwrap_or_default();
-        let Some((deployment, service)) = start.target.split_once('/') else {
-            return Err(invalid("target", "expected <deployment>/<service>"));
-        };
-        let (deployment, service) = (DeploymentName::new(deployment), ServiceName::new(service));
-        self.require(&caller, Role::Deploy, &deployment).await?;
-        let (wanted, input) = (request(&start), Box::new(ReceivedInput(input)));
+        let (target, wanted) = one_off_request(first.start.unwrap_or_default())?;
+        self.require(&caller, Role::Deploy, &target.0).await?;
+        let input = Box::new(ReceivedInput(input));
         let api = self.clone();
         let started = async move {
-            let target = (deployment, service);
-            let running = api.control_plane.run(&caller, target, &wanted, input);
+            let running = api.control_plane.run(&caller, target, wanted, input);
             let running = running.await.map_err(refuse)?;
             Ok::<_, Status>(api.authorized_outputs(running, caller, None))
         };

@@ -23,7 +23,7 @@ fn token_request(request: &proto::IssueTokenRequest) -> Result<TokenRequest, Sta
         text => Some(Role::parse(text).ok_or_else(|| {
             invalid(
                 "role",
-                format!("\"{text}\" is not one of read, deploy, admin"),
+                format!("\"{text}\" is not one of read, operate, deploy, admin"),
             )
         })?),
     };

@@ -97,6 +97,8 @@ const SUCCEED: &[&str] = &[
     "restart shop/web",
     "maintenance on shop",
     "maintenance off shop",
+    "lock shop --message later",
+    "unlock shop",
     "rollback shop --to 1",
     "history shop",
     "history shop --diff",

@@ -3,6 +3,7 @@
 mod commands;
 pub(super) mod contexts;
 mod every_command;
+mod everyday;
 mod examples;
 mod folder;
 mod go_users;

@@ -21,6 +21,7 @@ pub(crate) enum AutomaticChange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OperatorHold {
     Maintenance,
+    Lock,
     Stop(ServiceName),
     Rollback,
 }
@@ -52,7 +53,9 @@ impl Deployment {
             .keys()
             .find(|name| self.is_stopped(name))
             .cloned();
-        if self.maintenance.is_some() {
+        if self.lock.is_some() {
+            Some(OperatorHold::Lock)
+        } else if self.maintenance.is_some() {
             Some(OperatorHold::Maintenance)
         } else {
             stopped
@@ -97,6 +100,7 @@ impl fmt::Display for OperatorHold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Maintenance => f.write_str("the deployment is under maintenance"),
+            Self::Lock => f.write_str("the deployment is locked"),
             Self::Stop(service) => write!(f, "{service} is stopped"),
             Self::Rollback => f.write_str("the deployment was rolled back, and not applied since"),
         }

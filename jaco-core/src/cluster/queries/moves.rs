@@ -25,7 +25,9 @@ impl Transfer {
         let runs = deployment
             .one_offs
             .iter()
-            .filter(|(name, run)| is_move && run.kind(name) == RunKind::Scheduled)
+            .filter(|(name, run)| {
+                is_move && matches!(run.kind(name), RunKind::Scheduled | RunKind::Detached)
+            })
             .filter_map(|(_, run)| deployment.replicas.get(&run.replica))
             .filter(|run| {
                 run.phase == Phase::Active && !run.has_ended() && !state.is_lost(&run.node)

@@ -8,6 +8,7 @@ pub(crate) mod failed_runs;
 pub(crate) mod files;
 pub(crate) mod image_updates;
 mod kept_containers;
+pub(crate) mod locks;
 pub(crate) mod maintenance;
 pub(crate) mod move_holds;
 pub(crate) mod one_offs;

@@ -1,4 +1,4 @@
-//! Starts and ends one-off containers: attached ones (`jaco run`) and scheduled runs.
+//! Starts and ends one-off containers: those of `jaco run`, and scheduled runs.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
 use crate::cluster::deployment::{Deployment, service_not_found};
-use crate::cluster::one_off::{MAX_ONE_OFFS, OneOff, OneOffRequest};
+use crate::cluster::one_off::{MAX_ONE_OFFS, OneOff, OneOffRequest, RunKind};
 use crate::cluster::queries::stranded::runs_behind_slow_engine;
 use crate::cluster::state::ClusterState;
 use crate::error::{Error, ErrorCode};
-use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
+use crate::id::{DeploymentName, Identity, NodeName, ReplicaId, ServiceName};
 use crate::manifest::schedule::Concurrency;
 use crate::time::Timestamp;
 
@@ -27,12 +27,14 @@ pub(crate) fn begin(
     caller: &EntryCaller,
     (name, service): (&DeploymentName, &ServiceName),
     wanted: &OneOffRequest,
-    attendant: &NodeName,
+    attendant: Option<&NodeName>,
 ) -> Applied {
     let mut deployment = runnable(state, caller, name, service)?;
-    let attended = deployment.one_offs.values();
-    let attended = attended.filter(|one_off| one_off.attendant.is_some());
-    if attended.count() >= MAX_ONE_OFFS {
+    let open = deployment
+        .one_offs
+        .values()
+        .filter(|run| run.is_manual() && !deployment.has_run_ended(run));
+    if open.count() >= MAX_ONE_OFFS {
         let message = format!(
             "deployment \"{name}\" already has {MAX_ONE_OFFS} one-off containers, the maximum"
         );
@@ -55,7 +57,12 @@ pub(crate) fn begin(
 
     let changed = Arc::make_mut(&mut deployment);
     changed.ground = state.index;
-    let replica = add(changed, revision, service, wanted, Some(attendant.clone()))?;
+    let run = add(changed, revision, service, wanted)?;
+    run.spec.container.stdin_open = attendant.is_some();
+    run.is_detached = attendant.is_none();
+    run.attendant = attendant.cloned();
+
+    let replica = run.replica.clone();
     Ok(store_run(state, caller, deployment, replica))
 }
 
@@ -149,6 +156,31 @@ pub(crate) fn end(state: &mut ClusterState, name: &DeploymentName, id: &ReplicaI
     Ok(Outcome::Done)
 }
 
+/// Stops a run that has no client. Its log stays in the archive.
+///
+/// # Errors
+///
+/// `replica_not_found` unless the deployment has such a run.
+pub(crate) fn cancel(
+    state: &mut ClusterState,
+    identity: &Identity,
+    name: &DeploymentName,
+    id: &ReplicaId,
+) -> Applied {
+    let deployment = live(state, name)?;
+    let found = deployment.one_offs.iter().any(|(key, run)| {
+        run.replica == *id && matches!(run.kind(key), RunKind::Detached | RunKind::Scheduled)
+    });
+    if !found {
+        let message = format!("{name} has no detached or scheduled run {id}; see `jaco ps {name}`");
+        return Err(Error::new(ErrorCode::ReplicaNotFound, message));
+    }
+
+    let payload: &[(&str, &dyn std::fmt::Display)] = &[("deployment", name), ("replica", id)];
+    record(state, identity, EventType::RunCancel, payload);
+    end(state, name, id)
+}
+
 fn end_all(deployment: &mut Deployment, matches: impl Fn(&OneOff) -> bool) {
     let all = deployment.one_offs.iter();
     let matching = all.filter(|(_, one_off)| matches(one_off));
@@ -172,17 +204,16 @@ fn add_run(
         Some(schedule) => Some(schedule.concurrency),
         None => spec.triggers.map(|_| Concurrency::Forbid),
     });
+    let timeout = spec.and_then(|spec| spec.schedule.as_ref()?.timeout);
     let Some(concurrency) = concurrency else {
         return invalid(format!(
             "service \"{service}\" has no schedule; use `jaco run` without --now"
         ));
     };
-    let has_ended = |one_off: &OneOff| {
-        let replica = deployment.replicas.get(&one_off.replica);
-        one_off.is_placed && replica.is_none_or(|replica| replica.has_ended())
-    };
     let open = deployment.runs_of(service);
-    let open: Vec<_> = open.filter(|run| !run.is_over && !has_ended(run)).collect();
+    let open: Vec<_> = open
+        .filter(|run| !run.is_over && !deployment.has_run_ended(run))
+        .collect();
     // A stateful run is never considered lost: the next run would have to wait for its node anyway.
     let is_lost = |run: &OneOff| {
         let replica = deployment.replicas.get(&run.replica);
@@ -215,41 +246,42 @@ fn add_run(
         Concurrency::Forbid | Concurrency::Allow => {}
     }
     end_all(deployment, |it| lost.contains(&it.replica));
-    add(
-        deployment,
-        deployment.current,
-        service,
-        &OneOffRequest::default(),
-        None,
-    )
+
+    let wanted = OneOffRequest::default();
+    let run = add(deployment, deployment.current, service, &wanted)?;
+    run.timeout = timeout;
+    Ok(run.replica.clone())
 }
 
-fn add(
-    deployment: &mut Deployment,
+/// Adds a run without a client, and returns it.
+fn add<'d>(
+    deployment: &'d mut Deployment,
     revision: u64,
     service: &ServiceName,
     wanted: &OneOffRequest,
-    attendant: Option<NodeName>,
-) -> Result<ReplicaId, Error> {
+) -> Result<&'d mut OneOff, Error> {
     let Some(spec) = deployment.revisions[&revision].spec.services.get(service) else {
         return Err(service_not_found(deployment.spec(), service));
     };
     let mut spec = wanted.spec(spec);
-    spec.container.stdin_open = attendant.is_some();
+    spec.container.stdin_open = false;
     deployment.last_one_off += 1;
     let number = deployment.last_one_off;
     let replica = ReplicaId::new(format!("{}-{service}-run{number}", deployment.name));
     let one_off = OneOff {
         number,
-        replica: replica.clone(),
+        replica,
         revision,
         spec,
         terminal: wanted.terminal,
-        attendant,
+        attendant: None,
+        is_detached: false,
+        timeout: None,
         is_placed: false,
         is_over: false,
     };
     let key = service.one_off(number);
-    deployment.one_offs.insert(key, Arc::new(one_off));
-    Ok(replica)
+    Ok(Arc::make_mut(
+        deployment.one_offs.entry(key).or_insert(Arc::new(one_off)),
+    ))
 }

@@ -51,6 +51,9 @@ fn check_deployment(
         // These run only what is there already, or nothing.
         Command::Restart { .. }
         | Command::Maintenance { .. }
+        | Command::Lock(..)
+        | Command::Unlock { .. }
+        | Command::CancelRun(..)
         | Command::ShowSecrets { .. }
         | Command::SteerSource(..) => Ok(()),
         Command::SteerUpdate(_, UpdateAction::Abort) => {

@@ -53,6 +53,7 @@ impl RestoredFiles {
             scheduled: _,
             ground: _,
             maintenance: _,
+            lock: _,
             move_hold: _,
             page_check: _,
             failed_runs: _,

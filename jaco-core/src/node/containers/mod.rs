@@ -34,6 +34,7 @@ pub mod readiness;
 pub mod replacement;
 pub mod report;
 pub mod restarts;
+pub mod run_timeouts;
 pub mod stop_timing;
 pub mod unnamed_volumes;
 pub mod workloads;

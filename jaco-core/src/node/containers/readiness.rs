@@ -202,6 +202,7 @@ pub fn assess(
             container.finished_at.or(Some(now))
         },
         cause,
+        has_oom_kill: container.oom_killed && container.status == ContainerStatus::Running,
         ..Observation::default()
     }
 }

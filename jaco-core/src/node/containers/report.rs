@@ -131,6 +131,7 @@ pub fn changes_since_boot(
 ) -> Vec<Observed> {
     let changed = desired.values().filter_map(|wanted| {
         let mut observation = observe(wanted, local, now)?;
+        super::run_timeouts::judge(wanted, &mut observation);
         let is_rebooted = is_stopped_by_boot(&wanted.replica, &observation, booted_at);
         if let Some(cause) = observation.cause.as_mut().filter(|_| is_rebooted) {
             cause.kind = Some(CauseKind::HostRestarted);
@@ -168,7 +169,7 @@ fn is_crash(wanted: &DesiredReplica, seen: &Observation) -> bool {
     matches!(seen.state, ReplicaState::Failed | ReplicaState::Degraded)
         && seen.container_id.is_some()
         && wanted.replica.phase == Phase::Active
-        && one_off.is_none_or(|it| it.attendant.is_none())
+        && one_off.is_none_or(|run| !run.is_manual())
 }
 
 /// Returns the current observations of replicas with anonymous volumes. A new leader needs them
@@ -506,7 +507,9 @@ pub fn next_check(
     let silent = desired.values().any(silent);
     let ask_again = silent.then_some(readiness::SILENT_PORT_PROBE_INTERVAL);
     let checks = desired.values().filter_map(|wanted| {
-        let deadline = verify_deadline(wanted, local.containers.get(&wanted.replica.id)?)?;
+        let container = local.containers.get(&wanted.replica.id)?;
+        let deadline = super::run_timeouts::deadline(wanted, container)
+            .or_else(|| verify_deadline(wanted, container))?;
         (deadline > now).then(|| deadline.since(now))
     });
     let due = retry.into_iter().chain(ask_again).chain(checks);

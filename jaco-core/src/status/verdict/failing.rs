@@ -1,5 +1,5 @@
-//! Detects services that keep failing although their deployment looks healthy: crash loops, and
-//! scheduled jobs whose last run failed or hangs.
+//! Detects services that keep failing although their deployment looks healthy: crash loops,
+//! processes that are killed for memory, and scheduled jobs whose last run failed or hangs.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -29,6 +29,9 @@ pub(super) fn conditions(
     deployment: &Deployment,
 ) -> Vec<DeploymentCondition> {
     let mut failing = crash_loops(state, deployment);
+    let services = deployment.spec().services.keys();
+    failing.extend(services.filter_map(|service| oom_kill(deployment, service)));
+
     let scheduled = deployment.scheduled.keys();
     failing.extend(scheduled.filter_map(|service| {
         hanging_job(state, deployment, service).or_else(|| failing_job(deployment, service))
@@ -64,6 +67,27 @@ fn crash_loops(state: &ClusterState, deployment: &Deployment) -> Vec<DeploymentC
         }
     });
     failing.collect()
+}
+
+/// A server that restarts its workers, such as gunicorn, hides their deaths from the engine.
+fn oom_kill(deployment: &Deployment, service: &ServiceName) -> Option<DeploymentCondition> {
+    let replica = deployment
+        .replicas_of(service)
+        .find(|replica| replica.is_started() && replica.observed.has_oom_kill)?;
+    let target = format!("{}/{service}", deployment.name);
+
+    Some(DeploymentCondition {
+        service: Some(service.clone()),
+        ..DeploymentCondition::of_problem(
+            ConditionKind::OutOfMemory,
+            Topic::of(ProblemKind::OutOfMemory, &target),
+            format!("a process in {} was killed for lack of memory", replica.id),
+            format!(
+                "see `jaco top` and `jaco logs {target}`; raise its memory limit, or reset this \
+                 report with `jaco restart {target}`"
+            ),
+        )
+    })
 }
 
 fn describe_loop(state: &ClusterState, replica: &Replica) -> Option<String> {
@@ -111,8 +135,8 @@ fn hanging_job(
             run.placed_at
         ),
         format!(
-            "see `jaco logs {id}`; if it hangs, run `docker stop {id}` on {}",
-            run.node
+            "see `jaco logs {id}`; if it hangs, run `jaco run {target} --cancel {id}`, and \
+             set a `timeout`"
         ),
     ))
 }

@@ -45,13 +45,13 @@ pub(super) fn complete(deployment: &Deployment, conditions: &mut [DeploymentCond
 }
 
 fn is_reported(condition: &DeploymentCondition) -> bool {
-    use ConditionKind::{NodeLost, PortTaken, RolledBack, RolloutPaused, VolumeLost};
+    use ConditionKind::{NodeLost, OutOfMemory, PortTaken, RolledBack, RolloutPaused, VolumeLost};
 
     match condition.kind {
         // The finding is that of the node, the record, the volume, or the first paused rollout.
         NodeLost | PortTaken | VolumeLost | RolloutPaused => true,
-        // An earlier rollback does not explain what is wrong now.
-        RolledBack => false,
+        // An earlier rollback or kill does not explain what is wrong now.
+        RolledBack | OutOfMemory => false,
         _ => condition.incident.is_some(),
     }
 }

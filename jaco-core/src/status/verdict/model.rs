@@ -194,6 +194,8 @@ pub enum ConditionKind {
     NodeUnreached,
     DataAtRisk,
     ImageOutdated,
+    /// A container keeps running after the kernel has killed one of its processes.
+    OutOfMemory,
     /// A canary gets more errors than the old version, but too few requests to decide.
     CanaryInDoubt,
     AwaitsStage,
@@ -216,6 +218,8 @@ pub enum ConditionKind {
     Unplaced,
     Stopped,
     Maintenance,
+    /// An operator has reserved the releases with `jaco lock`.
+    Locked,
     /// The deployment does not follow its git branch.
     Source,
     /// The variables of `jaco env` differ from those that the release was applied with.
@@ -258,6 +262,7 @@ impl ConditionKind {
             | Self::NodeUnreached
             | Self::RouteUnconfirmed
             | Self::ImageOutdated
+            | Self::OutOfMemory
             | Self::Unplaced
             | Self::PortPartlyTaken
             | Self::Unknown => (Severity::Warning, ChangeEffect::None),
@@ -272,9 +277,11 @@ impl ConditionKind {
             Self::AwaitsCertificate | Self::AwaitsPages | Self::PausedForCopy => {
                 (Severity::Progress, ChangeEffect::None)
             }
-            Self::Stopped | Self::Maintenance | Self::Source | Self::VariablesPending => {
-                (Severity::Note, ChangeEffect::None)
-            }
+            Self::Stopped
+            | Self::Maintenance
+            | Self::Locked
+            | Self::Source
+            | Self::VariablesPending => (Severity::Note, ChangeEffect::None),
         }
     }
 

@@ -23,6 +23,13 @@ pub(super) fn conditions(
     conditions.extend(login_server(state, deployment));
     conditions.extend(certificates::conditions(state, deployment));
 
+    if let Some(lock) = &deployment.lock {
+        conditions.push(DeploymentCondition::new(
+            ConditionKind::Locked,
+            "",
+            lock.to_string(),
+        ));
+    }
     if deployment.maintenance.is_some() {
         let message = "under maintenance until `jaco maintenance off`";
         conditions.push(DeploymentCondition::new(

@@ -208,6 +208,8 @@ fn add_container(deployment: &mut Deployment, run: &HookRun, hook: &ServiceSpec)
         spec,
         terminal: None,
         attendant: None,
+        is_detached: false,
+        timeout: None,
         is_placed: false,
         is_over: false,
     };

@@ -234,7 +234,7 @@ fn one_off_runs_outlast_a_slow_engine() {
         deployment: "shop".into(),
         service: "web".into(),
         wanted: OneOffRequest::default(),
-        attendant: "n2".into(),
+        attendant: Some("n2".into()),
     });
     cluster.schedule();
     let runs: Vec<_> = cluster.state.replicas().cloned().collect();

@@ -96,6 +96,7 @@ impl Reconciler for RuntimeLoop {
         probes::run(tasks, state, &desired, &observed, is_recheck).await;
         let detached = detached_sidecars(tasks, &desired, &observed).await;
         dispatch(tasks, state, &desired, &observed, &busy, &detached);
+        stop_overdue_runs(tasks, &desired, &observed);
         busy.extend(shared.local.lock().work.keys().cloned());
         sweep_binds(tasks, existing);
         early_checks::dispatch(tasks, &desired, &observed);
@@ -270,6 +271,33 @@ fn dispatch(
             tasks
                 .supervisor
                 .spawn_task("container_start", replica.as_str(), task);
+        }
+    }
+}
+
+fn stop_overdue_runs(
+    tasks: &Arc<ReplicaTasks>,
+    desired: &BTreeMap<ReplicaId, DesiredReplica>,
+    observed: &[ObservedContainer],
+) {
+    let now = tasks.member.clock.now();
+
+    for container in observed {
+        let replica = &container.replica;
+        let deadline = desired
+            .get(replica)
+            .and_then(|wanted| containers::run_timeouts::deadline(wanted, container));
+
+        let mut local = tasks.shared.local.lock();
+        if deadline.is_some_and(|at| at <= now) && !local.work.contains_key(replica) {
+            local
+                .work
+                .insert(replica.clone(), ReplicaActivity::Removing);
+
+            let task = Arc::clone(tasks).stop(replica.clone(), container.id.clone());
+            tasks
+                .supervisor
+                .spawn_task("container_removal", replica.as_str(), task);
         }
     }
 }

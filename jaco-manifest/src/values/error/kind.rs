@@ -21,6 +21,7 @@ pub enum ErrorKind {
     RestoreIncomplete,
     ServiceStopped,
     InUse,
+    Locked,
     UpgradeInProgress,
     /// A kind of a later version.
     #[serde(other)]

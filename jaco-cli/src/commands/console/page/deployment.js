@@ -41,7 +41,7 @@ export function deployment(name, place = "", ...rest) {
       parent: parent && [parent, pageOf(parent)],
       mark: badge(headline(app.status, app.verdict)),
       below: sites(app.status?.routes ?? [], 3),
-      tools: may("deploy") && tools(app),
+      tools: may("operate") && tools(app),
     }),
     h("nav", { key: "tabs", class: "tabs", "aria-label": name }, tabs.map(([own, label]) =>
       h("a", { key: own, href: pageOf(name, own), "aria-current": own === shown && "page" },
@@ -63,6 +63,6 @@ function tools(app) {
         : status.routes.length > 0
           && button("Begin maintenance", () => actions.beginMaintenance(app)),
     ]),
-    source && button("Deploy", () => actions.deploy(app), "primary"),
+    source && may("deploy") && button("Deploy", () => actions.deploy(app), "primary"),
   ];
 }

@@ -88,7 +88,7 @@ function rollbackButton(history, row) {
   const isOperation = release(history, row) === release(history, history.revisions[0]);
   const scope = isOperation ? "revision" : "release";
 
-  return isTarget && may("deploy")
+  return isTarget && may("operate")
     && button("Roll back", () => actions.rollback(history.deployment, row.revision, scope));
 }
 

@@ -2,7 +2,7 @@
 
 import { want } from "./data.js";
 
-const ROLES = ["read", "deploy", "admin"];
+const ROLES = ["read", "operate", "deploy", "admin"];
 
 export function own() {
   return want("rights", 30).data;
@@ -23,6 +23,9 @@ export function limits() {
   const which = rights.deployments?.join(", ");
   if (rights.role === "read") {
     return `You have read-only access to ${which ?? "everything"}.`;
+  }
+  if (rights.role === "operate") {
+    return `You can restart, scale and roll back ${which ?? "all deployments"}.`;
   }
   if (rights.role === "deploy") {
     return `You can view and change ${which ?? "all deployments"}, but not the nodes.`;

@@ -55,7 +55,7 @@ function service(app, row) {
   const name = row.service;
   const image = app.history?.revisions[0].images[name]?.image;
   const own = app.status.replicas.filter((replica) => replica.service === name);
-  const tool = (label, action) => may("deploy") && button(label, action, null, name);
+  const tool = (label, action, role = "operate") => may(role) && button(label, action, null, name);
   const runsOnce = isJob(app, row);
 
   return card({
@@ -66,8 +66,8 @@ function service(app, row) {
       linkButton("Logs", pageOf(app.name, "logs", name)),
       // An image that JACO has built is in no registry.
       image && !image.startsWith(`jaco/${app.name}/`)
-        && tool("Update image", () => actions.updateImage(app.name, name, image)),
-      runsOnce ? image && tool("Run now", () => actions.runJob(app.name, name, image)) : [
+        && tool("Update image", () => actions.updateImage(app.name, name, image), "deploy"),
+      runsOnce ? image && tool("Run now", () => actions.runJob(app.name, name, image), "deploy") : [
         tool("Scale", () => actions.scale(app.name, row)),
         tool("Restart", () => actions.restart(app.name, name)),
       ],

@@ -175,7 +175,7 @@ function update({ name, status, verdict }, conditions) {
 
 function maintenance(app) {
   return panel("busy", "Under maintenance",
-    may("deploy") && button("End maintenance", () => actions.endMaintenance(app)),
+    may("operate") && button("End maintenance", () => actions.endMaintenance(app)),
     h("p", null, "Clients get the maintenance page. Commits and image updates wait."));
 }
 

@@ -20,9 +20,9 @@ use crate::cluster::one_off::{OneOffRequest, RunKind};
 use crate::cluster::queries::bind_kinds::check_bind_kinds;
 use crate::cluster::queries::expected_revision;
 use crate::cluster::releases::{ReleaseOverrides, ReleaseRecord};
-use crate::cluster::resizing::ResizedSpec;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update::UpdateRecord;
+use crate::deployments::named_services;
 use crate::deployments::rollouts::{lifecycle as rollouts, updates};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, Identity, ServiceName};
@@ -61,7 +61,7 @@ pub(crate) fn apply(
     check(state, spec, caller)?;
     may_use_files(state, caller, spec)?;
 
-    let mut resized = ResizedSpec::new(&bind(&state.files, spec)?);
+    let mut resized = named_services::limit(state, bundle, &bind(&state.files, spec)?)?;
     let mut granted = caller.granted();
     if let Some(edit) = bundle.facts.edit
         && let Ok(running) = live(state, &spec.name)
@@ -309,6 +309,7 @@ pub(crate) fn delete(
     }
 
     changed.deleting = true;
+    changed.lock = None;
     changed.ground = state.index;
     let superseded = rollouts::abort(changed);
     state.deployments.insert(name.clone(), deployment);
@@ -364,6 +365,7 @@ pub(crate) fn create_revision(
                 scheduled: BTreeMap::new(),
                 ground: 0,
                 maintenance: None,
+                lock: None,
                 move_hold: None,
                 page_check: None,
                 failed_runs: Vec::new(),
@@ -491,6 +493,10 @@ fn renew_waiting_runs(deployment: &mut Deployment) {
             renewed.revision = deployment.current;
             renewed.spec = OneOffRequest::default().spec(service);
             renewed.spec.container.stdin_open = false;
+            renewed.timeout = service
+                .schedule
+                .as_ref()
+                .and_then(|schedule| schedule.timeout);
             deployment.one_offs.insert(key, run);
         }
     }
