@@ -84,7 +84,9 @@ impl Process {
             .stderr(log)
             .process_group(0);
         for variable in FOREIGN {
-            command.env_remove(variable);
+            if command.get_envs().all(|(name, _)| name != *variable) {
+                command.env_remove(variable);
+            }
         }
         let program = command.get_program().to_owned();
         let child = namespace
