@@ -118,7 +118,7 @@ calls! {
         cancel_run = DeployClient::cancel_run(CancelRunRequest) -> use_cases::receipt::RunCancelled;
         /// Stops the deploys of other identities.
         lock = DeployClient::lock(LockRequest) -> use_cases::receipt::LockSet;
-        /// Lets other identities deploy again.
+        /// Ends the lock of a deployment.
         unlock = DeployClient::unlock(UnlockRequest) -> use_cases::receipt::LockSet;
         /// Sets a secret or config.
         set_file = FileClient::set(SetFileRequest) -> use_cases::receipt::FileStored;

@@ -166,7 +166,7 @@ fn watch_attempt(state: &mut ClusterState, deployment: &Deployment, draft: &mut 
 
     let has_failed = match primary_state {
         PrimaryState::Crashed | PrimaryState::Lost => true,
-        // A health check that the standby fails too is no reason for a failover.
+        // A failover would not help if the standby fails the health check too.
         PrimaryState::Running => {
             primary.is_some_and(|primary| primary.state() == ReplicaState::Degraded)
                 && pair.is_standby_up(state)
