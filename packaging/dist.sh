@@ -47,6 +47,8 @@ put 644 "$files/jacod.yaml" /etc/jaco/jacod.yaml
 put 755 "$files/setup.sh" /usr/lib/jaco/setup.sh
 put 644 "$root/LICENSE" /usr/share/doc/jaco/copyright
 python3 "$root/packaging/dependencies.py" "$root" "$work"
+printf '\nxterm.js, in the console\n\n' |
+    cat - "$root/jaco-cli/src/commands/console/page/xterm/LICENSE" >>"$work/licenses.txt"
 put 644 "$work/sbom.json" /usr/share/doc/jaco/sbom.json
 put 644 "$work/licenses.txt" /usr/share/doc/jaco/licenses.txt
 mkdir -p "$tree/usr/share/man/man1"

@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::Request;
-use http::header::{CONTENT_TYPE, USER_AGENT};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http_body_util::Full;
 use jaco_core::ports::Webhook;
 use jaco_core::ports::webhook::WebhookReply;
@@ -26,10 +26,19 @@ pub struct HttpWebhook;
 
 #[async_trait]
 impl Webhook for HttpWebhook {
-    async fn post(&self, url: &str, json: String) -> Result<WebhookReply, String> {
-        let request = Request::post(url)
+    async fn post(
+        &self,
+        url: &str,
+        token: Option<&str>,
+        json: String,
+    ) -> Result<WebhookReply, String> {
+        let mut request = Request::post(url)
             .header(CONTENT_TYPE, "application/json")
             .header(USER_AGENT, AGENT);
+        if let Some(token) = token {
+            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        }
+
         let request = request.body(Full::new(Bytes::from(json)));
         let request = request.map_err(|_| "the webhook URL is invalid".to_owned())?;
         let client: web::WebClient = web::client(TIMEOUT);

@@ -36,7 +36,7 @@ async fn message_is_posted_unchanged_and_reply_returned() {
                 .unwrap();
         }
     });
-    let post = async |url: String| HttpWebhook.post(&url, JSON.to_owned()).await;
+    let post = async |url: String| HttpWebhook.post(&url, None, JSON.to_owned()).await;
     let reply = |status, text: &str| {
         let text = text.to_owned();
         Ok(WebhookReply { status, text })

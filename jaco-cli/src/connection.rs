@@ -162,7 +162,7 @@ pub(crate) async fn complete_server_flags(global: &mut Global) {
 /// Creates a client for the cluster that a context describes.
 pub(crate) fn connect(remote: &Remote) -> Result<Client, Failure> {
     match remote {
-        Remote::Api(_) => Ok(Client::connect(remote)?),
+        Remote::Api(_) | Remote::Exposed(_) => Ok(Client::connect(remote)?),
         Remote::Ssh(urls) => Ok(Client::ssh(urls, std::env::var_os(COMPLETION).is_none())),
     }
 }

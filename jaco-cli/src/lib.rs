@@ -186,6 +186,7 @@ async fn dispatch(context: &Context, command: CliCommand) -> Result<(), Failure>
         CliCommand::Top { slow: true } => commands::top::slow(context).await,
         CliCommand::Console(args) if args.link => commands::api::link(context, args).await,
         CliCommand::Console(args) => commands::console::run(context, args.port).await,
+        CliCommand::Login(args) => commands::login::run(context, args).await,
         CliCommand::Dns(command) => commands::dns::run(context, command).await,
         CliCommand::Api(command) => commands::api::run(context, command).await,
         CliCommand::Preview(command) => commands::preview::run(context, command).await,

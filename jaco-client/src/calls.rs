@@ -172,6 +172,15 @@ calls! {
         pause_source = SourceClient::pause(NameRequest) -> deployments::view::sources::SourceList;
         /// Applies the commits of a deployment again.
         resume_source = SourceClient::resume(NameRequest) -> deployments::view::sources::SourceList;
+        /// Connects a source to its forge.
+        connect_forge = SourceClient::connect_forge(ForgeRequest)
+            -> use_cases::forges::WebhookSetup;
+        /// Stops accepting the webhooks of a source, and sending commit statuses.
+        disconnect_forge = SourceClient::disconnect_forge(NameRequest)
+            -> deployments::view::sources::SourceList;
+        /// Carries out the plan of an action.
+        perform_action = ReleasesClient::perform_action(ActionRequest)
+            -> use_cases::actions::ActionReceipt;
         /// Approves a held commit.
         approve_commit = CommitsClient::approve(CommitRequest)
             -> deployments::view::sources::SourceList;
@@ -180,7 +189,8 @@ calls! {
             -> health::view::receiver::ReceiverList;
         /// Serves the API on a public domain.
         expose_api = ExposureClient::expose(ExposeRequest)
-            -> ingress::view::exposure::ExposureStatus;
+            -> ingress::view::exposure::ExposureStatus,
+            since Version::new(0, 4, 0);
         /// Stops serving the API on its public domain.
         hide_api = ExposureClient::hide(Empty) -> ingress::view::exposure::ExposureStatus;
         /// Issues a single-use link to the shared console.
@@ -279,6 +289,8 @@ calls! {
         /// Predicts the update of one image.
         plan_image = ReleasesClient::plan_image(UpdateImageRequest)
             -> deployments::view::changes::AppliedRevision;
+        /// Returns the effects of an action.
+        plan_action = ReleasesClient::plan_action(ActionRequest) -> use_cases::actions::ActionPlan;
         /// Returns the public domain of the API.
         exposure = ExposureClient::status(ReadRequest) -> ingress::view::exposure::ExposureStatus;
         /// Returns the usage of up to a week.

@@ -143,6 +143,11 @@ impl Client {
                 Self::remote(&access.addresses, trust, &access.token)
             }
             Remote::Ssh(urls) => Ok(Self::ssh(urls, false)),
+            Remote::Exposed(access) => {
+                let ca = access.ca_cert.as_deref();
+                let trust = ca.map_or(Trust::Host, Trust::Certificate);
+                Self::exposed(std::slice::from_ref(&access.host), trust, &access.token)
+            }
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! A cluster is shared as one line: `jaco://<CA hash and token>@<address>,<address>/<check>`. A
 //! context file contains that line, followed by the CA certificate. A line can also be one or more
-//! comma-separated `ssh://[user@]host[:port]` URLs.
+//! comma-separated `ssh://[user@]host[:port]` URLs, or `https://<token>@<domain>` for a session of
+//! `jaco login`.
 
 use std::net::Ipv6Addr;
 
@@ -17,6 +18,7 @@ use crate::secret::Secret;
 
 const API: &str = "jaco://";
 const SSH: &str = "ssh://";
+const HTTPS: &str = "https://";
 /// Length of the hex checksum at the end of a line, which detects incomplete copies.
 const CHECK_LENGTH: usize = 8;
 
@@ -27,6 +29,18 @@ pub enum Remote {
     Api(Access),
     /// Through the unix socket of any of these hosts, specified as `ssh://` URLs.
     Ssh(Vec<String>),
+    /// Through the domain of `jaco api expose`.
+    Exposed(DomainAccess),
+}
+
+/// A session on the domain of `jaco api expose`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DomainAccess {
+    /// The domain, with an optional port.
+    pub host: String,
+    /// The PEM certificate of a CA that the system does not trust.
+    pub ca_cert: Option<String>,
+    pub token: Secret,
 }
 
 /// The addresses and credentials for calling a cluster's API.
@@ -61,6 +75,17 @@ impl Remote {
             let remote = is_right.then(|| Remote::Ssh(urls.map(str::to_owned).collect()));
             return remote.ok_or_else(|| refuse("expected ssh://[user@]host[:port]"));
         }
+        let ca_cert = (!rest.trim().is_empty()).then(|| format!("{}\n", rest.trim()));
+        if let Some((token, host)) = line.strip_prefix(HTTPS).and_then(|own| own.split_once('@'))
+            && is_word(token)
+            && is_server(host)
+        {
+            return Ok(Remote::Exposed(DomainAccess {
+                host: host.to_owned(),
+                ca_cert,
+                token: token.to_owned().into(),
+            }));
+        }
         if line.is_empty() {
             return Err(refuse(
                 "the context line is empty; run `jaco context export` on a node to get one",
@@ -77,7 +102,6 @@ impl Remote {
                  export` on a node",
             )
         })?;
-        let ca_cert = (!rest.trim().is_empty()).then(|| format!("{}\n", rest.trim()));
         Ok(Remote::Api(Access { ca_cert, ..access }))
     }
 
@@ -95,6 +119,7 @@ impl Remote {
                 (body + &check).into()
             }
             Remote::Ssh(urls) => urls.join(",").into(),
+            Remote::Exposed(access) => format!("{HTTPS}{}@{}", &*access.token, access.host).into(),
         }
     }
 
@@ -102,6 +127,7 @@ impl Remote {
     pub fn file(&self) -> Secret {
         let ca_cert = match self {
             Remote::Api(access) => access.ca_cert.as_deref().unwrap_or_default(),
+            Remote::Exposed(access) => access.ca_cert.as_deref().unwrap_or_default(),
             Remote::Ssh(_) => "",
         };
         format!("{}\n{ca_cert}", &*self.line()).into()
@@ -112,6 +138,7 @@ impl Remote {
         match self {
             Remote::Api(access) => access.addresses.clone(),
             Remote::Ssh(urls) => urls.clone(),
+            Remote::Exposed(access) => vec![format!("{HTTPS}{}", access.host)],
         }
     }
 }
@@ -142,6 +169,11 @@ fn is_address(text: &str) -> bool {
     parts.is_some_and(|(host, port)| is_host(host) && is_port(port))
 }
 
+/// Returns true for a host with an optional port.
+pub fn is_server(text: &str) -> bool {
+    is_host(text) || is_address(text)
+}
+
 fn is_port(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit()) && text.parse::<u16>().is_ok_and(|it| it > 0)
 }
@@ -165,7 +197,7 @@ fn is_ssh(url: &str) -> bool {
         return false;
     };
     let (user, host) = target.split_once('@').unwrap_or(("root", target));
-    is_word(user) && (is_host(host) || is_address(host))
+    is_word(user) && is_server(host)
 }
 
 /// Returns the API addresses of all members, reachable ones first.

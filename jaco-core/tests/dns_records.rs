@@ -691,3 +691,63 @@ fn deeper_name_keeps_the_host_that_it_hides() {
     assert!(!has_address("api.eu.example.com"));
     assert!(!has_address("example.com"));
 }
+
+#[test]
+fn node_without_ipv6_listeners_has_no_aaaa_record() {
+    let mut site = Site::managed();
+    site.label("n1", "192.0.2.1,2001:db8::1");
+    site.label("n2", "192.0.2.2,2001:db8::2");
+
+    let mut report = Box::new(node_report("n2", capacity()));
+    report.is_web_ipv4_only = true;
+    site.cluster.must(Command::NodeReport {
+        node: "n2".into(),
+        report,
+    });
+    site.run(1);
+    assert_eq!([site.values(A), site.values(Aaaa)], [ALL, "2001:db8::1"]);
+}
+
+#[test]
+fn port_that_hides_ipv6_clients_has_no_aaaa_record() {
+    let mut site = Site::with_mail(Some(25));
+    site.label(site.mail_node().as_str(), "192.0.2.9,2001:db8::9");
+
+    site.run(1);
+    assert_eq!([site.values(A), site.values(Aaaa)], ["192.0.2.9", ""]);
+}
+
+#[test]
+fn failed_name_is_sent_alone_and_last() {
+    let mut site = Site::managed();
+    site.quota = site.writes;
+    site.lose("n3");
+    site.run(5);
+
+    let routes = ["shop", "www", "wiki"]
+        .map(|host| format!("{{domain: {host}.example.com, service: web, port: 80}}"));
+    let settings = format!("routes: [{}]\n", routes.join(", "));
+    shop::apply(&mut site.cluster, &settings, COMPOSE).unwrap();
+
+    let (state, now) = (&site.cluster.state, site.cluster.now);
+    let goals = site.follower.due(state, &BTreeSet::new(), now);
+    let plan = ZonePlan::new(state, &goals[0], &site.records, now).unwrap();
+    let batches = plan.batches();
+    assert_eq!((batches[0].len(), batches[1][0].as_str()), (2, NAME));
+}
+
+#[test]
+fn attempt_is_overtaken_by_a_second_loss() {
+    let mut site = Site::managed();
+    let zone = jaco_core::id::Domain::new("example.com");
+    let is_overtaken = |site: &mut Site, seconds| {
+        let now = site.cluster.now + Duration::from_secs(seconds);
+        site.follower
+            .due(&site.cluster.state, &[zone.clone()].into(), now);
+        site.follower.is_overtaken(&zone)
+    };
+
+    site.lose("n2");
+    assert!(!is_overtaken(&mut site, 0));
+    assert!(is_overtaken(&mut site, 4));
+}

@@ -228,6 +228,7 @@ pub fn node_report(name: &str, capacity: Resources) -> NodeReport {
         addresses: Default::default(),
         metrics_port: Some(9_100),
         closed: BTreeMap::new(),
+        is_web_ipv4_only: false,
         host: BTreeMap::new(),
         failed_upgrade: None,
         is_disk_full: false,

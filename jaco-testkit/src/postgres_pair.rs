@@ -25,14 +25,14 @@ const IMAGE_SCRIPT: &str = concat!(
 );
 const TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Connects again after each failure, and commits fifty times a second.
+/// Commits at the interval `$2`, and connects again after each failure.
 const CLIENT: &str = r#"while :; do
-    "$0" -XAtq "$1 connect_timeout=2" 2>/dev/null <<'END'
+    "$0" -XAtq "$1 connect_timeout=2" 2>/dev/null <<END
 INSERT INTO commits DEFAULT VALUES
 RETURNING token, pg_postmaster_start_time(), (extract(epoch FROM clock_timestamp()) * 1e6)::int8
-\watch 0.02
+\watch $2
 END
-    sleep 0.02
+    sleep "$2"
 done"#;
 
 /// Builds an image like the official one of a major version, and pushes it under `name`.
@@ -117,21 +117,22 @@ pub struct CommitClient {
 
 impl CommitClient {
     /// Starts a client on a host, which uses that host's published port.
-    pub fn on(host: &Host, options: &str) -> Result<Self> {
+    pub fn on(host: &Host, options: &str, interval: Duration) -> Result<Self> {
         let address = format!(
             "host={} port={PORT} user=postgres {options}",
             host.address()
         );
 
-        host.enter(|| Self::start(&address))?
+        host.enter(|| Self::start(&address, interval))?
     }
 
     /// Starts a client with a connection string.
-    pub fn start(address: &str) -> Result<Self> {
+    pub fn start(address: &str, interval: Duration) -> Result<Self> {
         let mut shell = Command::new("sh")
             .args(["-c", CLIENT])
             .arg(programs()?.join("psql"))
             .arg(address)
+            .arg(interval.as_secs_f64().to_string())
             .stdout(Stdio::piped())
             .process_group(0)
             .spawn()?;

@@ -21,7 +21,7 @@ const READING_CALLS: &str = "\
     Deploy/Uploaded Exposure/Status File/List Logs/Stream Notify/List Preview/List Source/List \
     Token/List Token/Own Volume/List Volume/PreviewRestore Volume/Snapshots Volume/Status \
     Releases/PlanRollback Disasters/ListStore Watch/Status Releases/PlanVariables \
-    Releases/PlanImage Commits/List Commits/Output Commits/Plan";
+    Releases/PlanImage Commits/List Commits/Output Commits/Plan Releases/PlanAction";
 
 /// The reasons why stories do not make the other calls.
 const EXCUSED_CALLS: &[(&str, &str)] = &[
@@ -42,6 +42,10 @@ const EXCUSED_CALLS: &[(&str, &str)] = &[
         "the fake engine cannot attach to a container, build, or check a login",
         "Exec/Run Exec/RunOneOff Preview/OpenBackup Deploy/BuildImage Cluster/LogInToRegistry \
          Cluster/LogOutOfRegistry",
+    ),
+    (
+        "stories have neither a forge nor a console",
+        "Source/ConnectForge Source/DisconnectForge Releases/PerformAction",
     ),
     (
         "stories approve no commit, and their receiver takes only incidents",

@@ -16,6 +16,7 @@ pub mod node;
 #[cfg(target_os = "linux")]
 mod node_images;
 #[cfg(target_os = "linux")]
+pub mod oidc;
 pub mod server;
 #[cfg(target_os = "linux")]
 pub mod volumes;

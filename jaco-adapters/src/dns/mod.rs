@@ -39,7 +39,7 @@ use responder::Responder;
 use served::ServedZones;
 
 pub use lookup::UpstreamLookup;
-pub use providers::provider;
+pub use providers::{ProviderAccounts, provider};
 
 /// The configuration of a responder.
 #[derive(Clone)]

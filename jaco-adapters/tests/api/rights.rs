@@ -166,6 +166,11 @@ fn request(rpc: &Rpc) -> Vec<u8> {
             consistent: false,
         }
         .encode_to_vec(),
+        "Releases/PlanAction" | "Releases/PerformAction" => proto::ActionRequest {
+            action: format!(r#"{{"deployment": "{}", "action": "restart"}}"#, name()),
+            plan: String::new(),
+        }
+        .encode_to_vec(),
         "Deploy/Diff" => proto::DiffRequest {
             deployment: name(),
             from: Some(1),

@@ -64,7 +64,7 @@ fn variable_is_corrected_and_deployed(tab: &mut ConsoleTab, team: &Team) {
     tab.activate("Variables");
     tab.activate("Change: SMTP_URL");
     tab.insert("smtp://mail.example.com");
-    tab.activate("Set");
+    tab.submit("Set");
     tab.shows("Stored the variable");
     tab.check_layout("variables");
 
@@ -118,7 +118,7 @@ fn maintenance_begins_and_ends(tab: &mut ConsoleTab, team: &Team) {
     tab.activate("More");
     tab.activate("Begin maintenance");
     tab.insert("Back at noon");
-    tab.activate("Begin maintenance");
+    tab.submit("Begin maintenance");
     tab.shows("Under maintenance");
     team.run(SCRIPT, "site_is_closed");
 

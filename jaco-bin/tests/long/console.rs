@@ -105,14 +105,14 @@ fn failure_leads_to_its_output(tab: &mut ConsoleTab) {
 }
 
 fn logs_are_searched_and_downloaded(tab: &mut ConsoleTab, console: &Console<'_>) {
-    tab.open("logs/shop");
+    tab.open("deployment/shop/logs");
     tab.shows(&format!("INFO {MARKUP}"));
     tab.wait_until("document.querySelectorAll('.lines :is(.bad, .busy)').length === 1");
     tab.check_layout("logs");
 
     tab.focus("Search lines");
     tab.insert("error (a+");
-    tab.wait_until("document.querySelector('.lines').childElementCount === 1");
+    tab.wait_until("document.querySelector('.lines .match') !== null");
 
     let link = tab
         .browser
@@ -127,6 +127,7 @@ fn canary_is_promoted_and_aborted(tab: &mut ConsoleTab, console: &Console<'_>, b
     deploy(bed, 4, 0);
     tab.open("deployment/shop");
     tab.activate("Promote");
+    tab.shows_in("dialog", "in place of all old replicas");
 
     // A colleague replaces the canary while the dialog is open.
     deploy(bed, 5, 0);
@@ -136,8 +137,12 @@ fn canary_is_promoted_and_aborted(tab: &mut ConsoleTab, console: &Console<'_>, b
     tab.shows("unfinished");
     tab.confirm("Abort");
     tab.shows("aborted by");
+    tab.activate("Overview");
+    tab.shows("The last deploy of shop was aborted");
 
     deploy(bed, 7, 0);
+    tab.shows("A canary of shop waits for promotion");
+    tab.activate("shop");
     tab.confirm("Promote");
     tab.wait_until("document.querySelector('.title .state').innerText === 'active'");
     assert_eq!(console.read("rollout/shop")["revision"], 7);
@@ -150,7 +155,7 @@ fn variable_is_stored_but_not_shown(tab: &mut ConsoleTab, console: &Console<'_>,
     tab.press('\t');
     tab.insert("two\nlines");
     tab.check_layout("dialog");
-    tab.activate("Set");
+    tab.submit("Set");
     tab.shows("GREETING");
 
     let list = ["env", "list", "shop", "--show-secrets"];
@@ -178,7 +183,7 @@ fn variable_outlasts_a_rollback(tab: &mut ConsoleTab, bed: &Bed) {
 
     tab.activate("More");
     tab.activate("Previous release");
-    tab.shows("keeps the variable GREETING");
+    tab.shows("the variable GREETING");
     tab.activate("Roll back");
     tab.shows("Rolling back shop");
     serves("two lines");
@@ -225,11 +230,10 @@ fn team_shares_a_console_without_a_terminal() {
     tab.open("replica/shop-web-1");
     tab.activate("Terminal");
     tab.activate("Open a shell");
-    tab.wait_until("document.activeElement.ariaLabel === 'Command'");
-    tab.insert(&format!("echo '{MARKUP}' $((6 * 7))"));
-    tab.press('\r');
+    tab.shows_in("#terminal", "#");
+    tab.enter(&format!("echo '{MARKUP}' $((6 * 7))"));
     tab.shows(&format!("{MARKUP} 42"));
     tab.check_layout("terminal");
-    tab.activate("Ctrl-D");
+    tab.press_control('d');
     tab.shows("The shell has ended");
 }

@@ -189,3 +189,38 @@ fn records_follow_the_nodes_and_foreign_ones_stay() {
     assert!(knot.lines("a.cdn.").is_empty());
     assert_eq!(knot.lines(" 777 "), foreign);
 }
+
+#[test]
+fn lost_node_leaves_a_hundred_dual_stack_names() {
+    let bed = bed("hundred", 3);
+    let knot = form(&bed);
+    for host in bed.hosts() {
+        let (ipv4, index) = (host.address(), host.index());
+        let label = format!("jaco.public-address={ipv4},2001:db8::{index}");
+        host.jaco_text(&["node", "label", &host.name(), &label])
+            .unwrap();
+    }
+
+    let route = |n| format!("  - {{domain: site-{n}.{ZONE}, service: web, port: 80, tls: off}}\n");
+    let project = Project::new("hundred").unwrap();
+    write_web(&bed, &project, &String::from_iter((0..100).map(route)), 3);
+    apply(bed.host(1), &project);
+    let await_nodes = |nodes: usize| {
+        let count = |lines: &BTreeSet<String>, kind: &str| {
+            lines.iter().filter(|line| line.contains(kind)).count()
+        };
+        poll_until(SOON, "the records", || {
+            let lines = knot.lines("] site-");
+            [" 60 A ", " 60 AAAA "].map(|kind| count(&lines, kind)) == [100 * nodes; 2]
+        })
+        .unwrap();
+    };
+    await_nodes(3);
+
+    let (lost, began) = (bed.host(leader(&bed).unwrap()), Instant::now());
+    lost.link_down().unwrap();
+    await_nodes(2);
+    eprintln!("the leader had left all after {:.1?}", began.elapsed());
+    assert!(knot.lines(&format!(" 60 A {}", lost.address())).is_empty());
+    assert!(knot.lines(&format!("db8::{}", lost.index())).is_empty());
+}

@@ -1,11 +1,14 @@
 //! Tests that boot whole machines, need a browser, take more than a minute, or repeat on a cluster
 //! what lower-level tests already cover. `make test` skips them.
 
+mod accounts;
 mod apps;
 mod blobs;
 mod browser;
 mod colleague;
+mod company;
 mod console;
+mod console_faults;
 mod cuts;
 mod data_guides;
 mod dns_records;

@@ -16,6 +16,8 @@ use jaco_testkit::soak::Random;
 
 use crate::support::bed;
 
+const COMMIT_INTERVAL: Duration = Duration::from_millis(100);
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum HostFault {
     PowerLoss,
@@ -78,7 +80,7 @@ impl FaultedPair {
         let clients = bed
             .hosts()
             .iter()
-            .map(|host| CommitClient::on(host, client_options));
+            .map(|host| CommitClient::on(host, client_options, COMMIT_INTERVAL));
 
         Ok(Self {
             clients: clients.collect::<Result<_>>()?,
@@ -202,9 +204,9 @@ fn no_fault_loses_a_commit_or_leaves_two_primaries() {
     for round in 0..setting("JACO_SOAK_ROUNDS", FAULTS.len()) {
         let hosts = await_pair(&pair.bed).unwrap();
 
-        // The first pass hits the primary until commits resume. Later faults last for a random
-        // time, most hit the primary, and every third has a second one.
-        let is_first_pass = round < FAULTS.len();
+        // The first pass of the first seed hits the primary until commits resume. Other faults last
+        // for a random time, most hit the primary, and every third has a second one.
+        let is_first_pass = seed == 1 && round < FAULTS.len();
         let role = if is_first_pass {
             0
         } else {
@@ -239,8 +241,19 @@ fn no_fault_loses_a_commit_or_leaves_two_primaries() {
 
 #[test]
 #[ignore = "run by `make check NAME=guides`"]
-fn primary_with_an_old_disk_is_stopped_and_loses_nothing() {
-    let mut pair = FaultedPair::new("pgolddisk", "").unwrap();
+fn primary_does_not_start_on_an_old_disk() {
+    replace_disk("pgolddisk", "rm -r $0/*; cp -a $0.old/* $0");
+}
+
+#[test]
+#[ignore = "run by `make check NAME=guides`"]
+fn primary_does_not_start_on_an_empty_disk() {
+    replace_disk("pgnodisk", "rm -r $0/*; touch $0/.keep");
+}
+
+/// Runs a script on the primary's stopped data, with a copy of it from some seconds before.
+fn replace_disk(name: &str, replacement: &str) {
+    let pair = FaultedPair::new(name, "").unwrap();
     let (host, primary) = (pair.bed.host(1), await_pair(&pair.bed).unwrap()[0]);
     let inspect = [
         "volume",
@@ -259,28 +272,18 @@ fn primary_with_an_old_disk_is_stopped_and_loses_nothing() {
 
     while_stopped("cp -a $0 $0.old");
     pair.check().unwrap();
-    sleep(Duration::from_secs(2));
 
-    // The commits on the old disk would be set aside with it.
-    let acknowledged = pair.clients.drain(..).flat_map(|client| client.commits());
-    let acknowledged = Vec::from_iter(acknowledged);
-    while_stopped("rm -r $0/*; cp -a $0.old/* $0");
+    while_stopped(replacement);
     poll_ok(SOON, "the primary is stopped", || {
         let status = host.jaco_text(&["status", "shop"])?;
-        ensure!(status.contains("is older than"), "{status}");
+        ensure!(status.contains("jaco volume promote"), "{status}");
         Ok(())
     })
     .unwrap();
 
     host.jaco_text(&["volume", "promote", "shop/db", "--yes"])
         .unwrap();
-    await_pair(&pair.bed).unwrap();
-    let stored = query(host, PORT, "TABLE commits").unwrap();
-    assert!(
-        acknowledged
-            .iter()
-            .all(|commit| stored.contains(&commit.token))
-    );
+    pair.check().unwrap();
 }
 
 /// A session with `synchronous_commit = local` does not wait for the standby, which is the fence.

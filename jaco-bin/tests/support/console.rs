@@ -49,9 +49,18 @@ impl<'a> Console<'a> {
         serde_json::from_slice(&answer.body).unwrap_or_else(|_| panic!("{what}: {answer:?}"))
     }
 
-    /// Builds the request that the page sends for a change.
+    /// Builds the request that confirms the plan of a change.
     pub fn change(&self, change: &Value) -> Request {
-        let path = format!("{}api/act", self.path);
+        let plan = self.send(&self.post("plan", change));
+        let plan: Value = serde_json::from_slice(&plan.body).unwrap();
+
+        let mut confirmed = change.clone();
+        confirmed["plan"] = plan["id"].as_str().unwrap_or_default().into();
+        self.post("act", &confirmed)
+    }
+
+    fn post(&self, what: &str, change: &Value) -> Request {
+        let path = format!("{}api/{what}", self.path);
         Request {
             method: "POST".to_owned(),
             body: change.to_string().into_bytes(),

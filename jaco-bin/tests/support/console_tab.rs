@@ -98,8 +98,38 @@ impl ConsoleTab {
     /// Activates a button, and then its namesake in the dialog.
     pub fn confirm(&mut self, label: &str) {
         self.activate(label);
-        self.wait_until("document.activeElement.innerText === 'Cancel'");
+        self.wait_until("document.activeElement?.innerText === 'Cancel'");
         self.activate(label);
+    }
+
+    /// Shows the plan of a dialog with fields, and confirms it.
+    pub fn submit(&mut self, label: &str) {
+        self.activate("Show plan");
+        self.activate(label);
+    }
+
+    /// Presses a letter together with Ctrl.
+    pub fn press_control(&mut self, letter: char) {
+        let code = u32::from(letter.to_ascii_uppercase());
+
+        for kind in ["keyDown", "keyUp"] {
+            let event =
+                json!({"type": kind, "key": letter, "modifiers": 2, "windowsVirtualKeyCode": code});
+            self.browser.call("Input.dispatchKeyEvent", event);
+        }
+    }
+
+    /// Types a line into the terminal.
+    pub fn enter(&mut self, line: &str) {
+        self.insert(line);
+        self.press('\r');
+    }
+
+    /// Opens the terminal of a replica, and waits for its prompt.
+    pub fn open_shell(&mut self, replica: &str) {
+        self.open(&format!("terminal/{replica}"));
+        self.activate("Open a shell");
+        self.shows_in("#terminal", "#");
     }
 
     pub fn insert(&mut self, text: &str) {

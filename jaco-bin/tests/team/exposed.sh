@@ -71,7 +71,7 @@ link_works_once() {
     fails 'not shared' jaco console --link
     jaco api expose ops.example.com --console
 
-    local lead link cookie restart='{"action": "restart", "deployment": "shop", "service": ""}'
+    local lead link cookie restart='{"action": "restart", "deployment": "shop"}'
     lead=$(jaco token issue --name lead --deployment shop)
     link=$(as "$lead" console --link --for 'reviewer, (QA)')
     fails 'not signed in' browser $ops/api/status
@@ -80,9 +80,10 @@ link_works_once() {
 
     fails cross-origin browser --header 'Origin: https://pr-12.preview.example.com' \
         $ops/api/act --data "$restart"
-    post act "$restart"
+    fails 'has changed' post act "$restart"
+    post act "$(post plan "$restart" | sed -E 's/.*"id":("[^"]*").*/{"plan": \1,/')${restart#\{}"
     prints 'reviewer, _QA_ \(via lead\)' jaco audit --type restart
-    fails 404 post terminal/1/shop-web-1 ''
+    fails 'unknown console resource' browser $ops/api/terminal/shop-web-1
 
     cookie=$(awk '/__Host-jaco/ {print $NF}' ~/cookies)
     fails token_invalid as "$cookie" status

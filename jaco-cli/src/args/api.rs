@@ -1,11 +1,13 @@
-//! The arguments of `jaco api` and `jaco console`.
+//! The arguments of `jaco api`, `jaco console` and `jaco login`.
 
 use clap::{Args, Subcommand};
+
+use super::values::seconds;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ApiCommand {
     /// Serve the API on port 443 of a domain, except to admins; repeat to replace the settings
-    Expose(ExposeArgs),
+    Expose(Box<ExposeArgs>),
     /// Stop serving the API on its domain
     Hide,
     /// Show the domain and its settings
@@ -23,14 +25,32 @@ pub(crate) struct ExposeArgs {
     #[arg(long)]
     pub(crate) console: bool,
     /// Sign people in to the console through this `forward_auth` URL
-    #[arg(long, value_name = "URL", requires_all = ["console", "groups"])]
+    #[arg(long, value_name = "URL", requires_all = ["console", "groups"], group = "sign_in")]
     pub(crate) sso: Option<String>,
     /// Page at which people sign in, if the login server does not redirect there
     #[arg(long, value_name = "URL", requires = "sso")]
     pub(crate) sso_login: Option<String>,
-    /// Give a group, or * for all, the rights of a token; can be repeated, first match counts
-    #[arg(long = "group", value_name = "GROUP=TOKEN", requires = "sso")]
+    /// Sign people in to the console and `jaco login` at this OpenID Connect provider
+    #[arg(long, value_name = "ISSUER", requires_all = ["console", "client_id"], group = "sign_in")]
+    pub(crate) oidc: Option<String>,
+    /// ID of JACO's client at the provider
+    #[arg(long, value_name = "ID", requires = "oidc")]
+    pub(crate) client_id: Option<String>,
+    /// Ask for the client's secret, or read it from standard input (default: as before, or none)
+    #[arg(long, requires = "oidc")]
+    pub(crate) client_secret: bool,
+    /// Give a group the rights of a token; repeatable, first match counts; with --sso, * is all
+    #[arg(long = "group", value_name = "GROUP=TOKEN", requires = "sign_in")]
     pub(crate) groups: Vec<String>,
+    /// Give an email address, or *@DOMAIN, the rights of a token; goes before --group
+    #[arg(long = "person", value_name = "ADDRESS=TOKEN", requires = "oidc")]
+    pub(crate) people: Vec<String>,
+    /// Claim in which the provider lists a person's groups
+    #[arg(long, value_name = "CLAIM", default_value = "groups")]
+    pub(crate) groups_claim: String,
+    /// Time after which a person signs in at the provider again
+    #[arg(long, value_name = "DURATION", default_value = "12h", value_parser = seconds)]
+    pub(crate) session: u64,
     /// Header in which the login server names the person
     #[arg(long, default_value = "Remote-User")]
     pub(crate) user_header: String,
@@ -53,4 +73,16 @@ pub(crate) struct ConsoleArgs {
     /// Let the link's session change nothing
     #[arg(long, requires = "link")]
     pub(crate) read_only: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LoginArgs {
+    /// Domain of the shared console (default: that of the current context)
+    pub(crate) domain: Option<String>,
+    /// Name of the context (default: the domain)
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Port of this machine to which the browser returns (default: any free port)
+    #[arg(long)]
+    pub(crate) port: Option<u16>,
 }

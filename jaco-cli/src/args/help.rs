@@ -30,7 +30,7 @@ const GROUPS: [(&str, &str); 8] = [
         "backup volume env secret config image registry",
     ),
     ("Networks and certificates", "network cert dns"),
-    ("Access", "token context api"),
+    ("Access", "token context login api"),
     ("Cluster and hosts", "cluster node"),
     ("Help", "explain schema completion version"),
 ];

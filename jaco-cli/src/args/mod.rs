@@ -23,7 +23,7 @@ mod waiting;
 
 use std::path::PathBuf;
 
-pub(crate) use api::{ApiCommand, ConsoleArgs, ExposeArgs};
+pub(crate) use api::{ApiCommand, ConsoleArgs, ExposeArgs, LoginArgs};
 pub(crate) use backup::{
     BackupArgs, BackupCommand, ImportStateArgs, RestoreArgs, RestoreBackupArgs,
 };
@@ -41,7 +41,7 @@ pub(crate) use past::{Audit, HistoryArgs, Logs};
 pub(crate) use preview::{PreviewCommand, PreviewUp};
 pub(crate) use project::{Apply, ApplyFlags, DeployArgs, Init, MoveOutArgs, PlanArgs, Validate};
 pub(crate) use rollout::{RollbackArgs, RolloutCommand};
-pub(crate) use source::{AddSource, FollowedSource, SourceCommand};
+pub(crate) use source::{AddSource, ConnectForge, FollowedSource, SourceCommand};
 pub(crate) use store::{BucketArgs, StoreAccessArgs, VolumeStoreArgs};
 pub(crate) use up::{Down, Up};
 pub(crate) use upgrade::{ClusterUpgrade, MigrateCommand, SelfUpgrade};
@@ -253,6 +253,8 @@ pub(crate) enum CliCommand {
     /// Connect a laptop or a CI runner to a cluster
     #[command(subcommand)]
     Context(ContextCommand),
+    /// Sign in with your account, and make that session the current context
+    Login(LoginArgs),
     /// Serve the API and the console on a public domain
     #[command(subcommand)]
     Api(ApiCommand),

@@ -59,11 +59,33 @@ pub(crate) enum SourceCommand {
         /// Deployment name (default: the deployment of ./jaco.yaml)
         deployment: Option<String>,
     },
+    /// Deploy on each push webhook of a forge, and give commits a status there
+    Connect(ConnectForge),
+    /// Stop accepting webhooks and sending statuses; polling continues
+    Disconnect {
+        /// Deployment name (default: the deployment of ./jaco.yaml)
+        deployment: Option<String>,
+    },
     /// Stop following the branch; the deployment keeps running
     Remove {
         /// Deployment name (default: the deployment of ./jaco.yaml)
         deployment: Option<String>,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ConnectForge {
+    /// Deployment name (default: the deployment of ./jaco.yaml)
+    pub(crate) deployment: Option<String>,
+    /// Kind of the forge; Gitea and Codeberg count as forgejo
+    #[arg(long, value_parser = ["github", "gitlab", "forgejo"])]
+    pub(crate) forge: String,
+    /// Web address of the repository (default: derived from the source)
+    #[arg(long, value_name = "URL")]
+    pub(crate) repository: Option<String>,
+    /// Ask for no token, and give commits no status
+    #[arg(long)]
+    pub(crate) no_status: bool,
 }
 
 #[derive(Debug, Args)]

@@ -1,10 +1,12 @@
 //! `jaco api`: serves the API on a public domain. `jaco console --link` leads to its console.
 
 use jaco_client::messages;
+use jaco_core::access::oidc::CALLBACK_PATH;
 use jaco_core::ingress::view::exposure::ExposureStatus;
 
 use crate::args::{ApiCommand, ConsoleArgs, ExposeArgs};
 use crate::connection::{client, with_retries};
+use crate::input::read_secret;
 use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, command: ApiCommand) -> Result<(), Failure> {
@@ -17,7 +19,7 @@ pub(crate) async fn run(context: &Context, command: ApiCommand) -> Result<(), Fa
         }
         ApiCommand::Hide => with_retries(|| client.hide_api(messages::Empty {})).await?,
         ApiCommand::Expose(args) => {
-            let request = request(args);
+            let request = request(*args)?;
             let status = with_retries(|| client.expose_api(request.clone())).await?;
             context
                 .printer
@@ -28,16 +30,14 @@ pub(crate) async fn run(context: &Context, command: ApiCommand) -> Result<(), Fa
     context.printer.document(&status, render)
 }
 
-fn request(args: ExposeArgs) -> messages::ExposeRequest {
-    let groups = args.groups.iter().map(|entry| {
-        let (group, token) = entry.rsplit_once('=').unwrap_or((entry, ""));
-        messages::GroupToken {
-            group: group.to_owned(),
-            token: token.to_owned(),
-        }
-    });
+fn request(args: ExposeArgs) -> Result<messages::ExposeRequest, Failure> {
+    let client_secret = if args.client_secret {
+        read_secret("Client secret: ")?.trim().to_owned()
+    } else {
+        String::new()
+    };
 
-    messages::ExposeRequest {
+    Ok(messages::ExposeRequest {
         domain: args.domain,
         allow: args.allow,
         console: args.console,
@@ -46,9 +46,29 @@ fn request(args: ExposeArgs) -> messages::ExposeRequest {
             login_url: args.sso_login,
             user_header: args.user_header,
             groups_header: args.groups_header,
-            groups: groups.collect(),
+            groups: grants(&args.groups),
         }),
-    }
+        provider: args.oidc.map(|issuer| messages::OidcProvider {
+            issuer,
+            client_id: args.client_id.unwrap_or_default(),
+            client_secret,
+            groups_claim: args.groups_claim,
+            session_seconds: args.session,
+            groups: grants(&args.groups),
+            people: grants(&args.people),
+        }),
+    })
+}
+
+fn grants(entries: &[String]) -> Vec<messages::GroupToken> {
+    let grant = |entry: &String| {
+        let (group, token) = entry.rsplit_once('=').unwrap_or((entry, ""));
+        messages::GroupToken {
+            group: group.to_owned(),
+            token: token.to_owned(),
+        }
+    };
+    entries.iter().map(grant).collect()
 }
 
 fn render(status: &ExposureStatus) -> String {
@@ -69,6 +89,13 @@ fn render(status: &ExposureStatus) -> String {
         text += &format!("Single sign-on: {}\n", sign_on.url);
         for (group, token) in &sign_on.groups {
             text += &format!("  group {group} has the rights of {token}\n");
+        }
+    }
+    if let Some(provider) = &exposure.provider {
+        let (issuer, domain) = (&provider.issuer, &exposure.domain);
+        text += &format!("Provider: {issuer}\nRedirect URI: https://{domain}{CALLBACK_PATH}\n");
+        for (who, token) in provider.people.iter().chain(&provider.groups) {
+            text += &format!("  {who} has the rights of {token}\n");
         }
     }
     text

@@ -32,6 +32,7 @@ pub(crate) mod image;
 pub(crate) mod init;
 mod inputs;
 pub(crate) mod lock;
+pub(crate) mod login;
 pub(crate) mod logs;
 pub(crate) mod maintenance;
 pub(crate) mod mcp;

@@ -120,7 +120,7 @@ fn approve(context: &Context, plan: &RollbackPlan, yes: bool) -> Result<(), Fail
     confirm(context, consequence, yes)
 }
 
-pub(super) fn lines(plan: &RollbackPlan) -> Vec<String> {
+fn lines(plan: &RollbackPlan) -> Vec<String> {
     let mut lines = vec![headline(plan)];
 
     lines.extend(plan.changes.iter().map(describe));

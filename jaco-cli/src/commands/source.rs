@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use jaco_client::{Client, messages};
 use jaco_core::cluster::sources::GitSource;
+use jaco_core::deployments::sources::forge::WEBHOOK_PATH;
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::deployments::view::source_commits::CommitState;
 use jaco_core::deployments::view::sources::{SourceList, SourceRow, SourceState};
@@ -17,7 +18,7 @@ use super::follow::require_converged;
 use super::source_commits::{self, named};
 use super::target::deployment_or_local;
 use super::waiting::known_revision;
-use crate::args::{AddSource, FollowedSource, SourceCommand};
+use crate::args::{AddSource, ConnectForge, FollowedSource, SourceCommand};
 use crate::connection::{client, with_retries};
 use crate::input::{read_secret, read_text};
 use crate::printer::{row, table, upper};
@@ -82,6 +83,11 @@ pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(),
             let deployment = deployment_or_local(context, deployment).await?;
             with_retries(|| client.resume_source(named(&deployment))).await?
         }
+        SourceCommand::Connect(args) => return connect(context, &client, args).await,
+        SourceCommand::Disconnect { deployment } => {
+            let deployment = deployment_or_local(context, deployment).await?;
+            with_retries(|| client.disconnect_forge(named(&deployment))).await?
+        }
         SourceCommand::Remove { deployment } => {
             let deployment = deployment_or_local(context, deployment).await?;
             let list = with_retries(|| client.remove_source(named(&deployment))).await?;
@@ -136,6 +142,44 @@ async fn add(context: &Context, client: &Client, args: &AddSource) -> Result<Sou
         ))),
         _ => Ok(list),
     }
+}
+
+/// Stores the forge's token, and prints the values of the webhook.
+async fn connect(context: &Context, client: &Client, args: ConnectForge) -> Result<(), Failure> {
+    let mut request = messages::ForgeRequest {
+        deployment: deployment_or_local(context, args.deployment).await?,
+        forge: args.forge,
+        repository: args.repository.unwrap_or_default(),
+        token: String::new(),
+    };
+    if !args.no_status {
+        request.token = read_secret("Token for commit statuses: ")?
+            .trim()
+            .to_owned();
+        if request.token.is_empty() {
+            return Err(Error::invalid("token", "the token is empty; see --no-status").into());
+        }
+    }
+
+    let setup = with_retries(|| client.connect_forge(request.clone())).await?;
+    context.printer.document(&setup, |setup| {
+        let path = format!("https://<domain>{WEBHOOK_PATH}{}", request.deployment);
+        format!(
+            "URL: {}\nSecret: {}\n",
+            setup.url.as_ref().unwrap_or(&path),
+            setup.secret
+        )
+    })?;
+
+    context
+        .printer
+        .note("Add a webhook for pushes with these values. The secret is shown only once.");
+    if setup.url.is_none() {
+        context
+            .printer
+            .note("The forge can reach the cluster after `jaco api expose <domain>`.");
+    }
+    Ok(())
 }
 
 /// Fails if a pause, a stop or maintenance keeps an approved commit from running.

@@ -139,6 +139,7 @@ fn sync_standby(sync: &SyncRow) -> String {
         _ if sync.is_taking_over => format!("{node}, taking over"),
         _ if sync.is_synchronous => format!("{node}, synchronous"),
         Some(lag) => format!("{node}, {} MiB behind", lag >> 20),
+        None if sync.obstacle.is_none() => format!("{node}, stopped"),
         None => format!("{node}, not in sync"),
     }
 }

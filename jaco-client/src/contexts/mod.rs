@@ -213,7 +213,7 @@ pub fn exported(status: &ClusterStatus, token: String) -> Result<Remote, Error> 
 pub fn renewed(remote: Remote, status: &ClusterStatus) -> Result<Remote, Error> {
     match remote {
         Remote::Api(access) => exported(status, access.token.to_string()),
-        ssh @ Remote::Ssh(_) => Ok(ssh),
+        Remote::Ssh(_) | Remote::Exposed(_) => Ok(remote),
     }
 }
 

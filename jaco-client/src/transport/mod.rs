@@ -14,6 +14,7 @@ pub mod json_calls;
 mod log_lines;
 mod node_pki;
 pub mod pki;
+pub mod sign_in;
 pub mod spans;
 pub mod tls;
 #[doc(hidden)]

@@ -61,7 +61,7 @@ pub(super) enum TunnelError {
 }
 
 impl TunnelError {
-    fn broken(error: impl Into<BoxError>) -> Self {
+    pub(super) fn broken(error: impl Into<BoxError>) -> Self {
         let error = error.into();
         let mut cause: &dyn std::error::Error = &*error;
         while let Some(inner) = cause.source() {
@@ -71,16 +71,27 @@ impl TunnelError {
     }
 }
 
+type HttpsClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+
 /// Opens tunnels to one domain.
 #[derive(Clone)]
 pub(super) struct TunnelClient {
-    http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    http: HttpsClient,
     url: Uri,
     bearer: HeaderValue,
 }
 
 impl TunnelClient {
-    pub(super) fn new(url: Uri, mut tls: ClientConfig, bearer: HeaderValue) -> Self {
+    pub(super) fn new(url: Uri, tls: ClientConfig, bearer: HeaderValue) -> Self {
+        Self {
+            http: Self::https(tls),
+            url,
+            bearer,
+        }
+    }
+
+    /// Returns a client for plain requests to such a domain.
+    pub(super) fn https(mut tls: ClientConfig) -> HttpsClient {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -92,11 +103,7 @@ impl TunnelClient {
             .https_only()
             .enable_http1()
             .wrap_connector(tcp);
-        Self {
-            http: Client::builder(TokioExecutor::new()).build(connector),
-            url,
-            bearer,
-        }
+        Client::builder(TokioExecutor::new()).build(connector)
     }
 
     /// Returns a connection to the daemon, once its first bytes have passed all proxies.

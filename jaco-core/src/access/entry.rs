@@ -2,6 +2,7 @@
 
 use super::{Author, Rights, Role, console_logins, denied};
 use crate::cluster::command::{Command, Proposal};
+use crate::cluster::forge::ForgeEvent;
 use crate::cluster::sources::SourceAction;
 use crate::cluster::state::ClusterState;
 use crate::cluster::token::OperatorToken;
@@ -67,6 +68,7 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::ReportDns(_)
         | Command::ExpirePreviews
         | Command::ReportCommit(..)
+        | Command::Forge(_, ForgeEvent::Reported(..))
         | Command::DeploysNotified(..)
         | Command::SourcePolled { .. }
         | Command::KeyStep(_) => EntryRequirement::Leader,
@@ -74,6 +76,7 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::CertificateDemand { .. }
         | Command::OneOffEnd { .. }
         | Command::Notified { .. }
+        | Command::Forge(_, ForgeEvent::Pushed)
         | Command::LogIn { .. }
         | Command::LogOut { .. }
         | Command::RecordRefusal(_)
@@ -98,6 +101,7 @@ pub fn need(command: &Command) -> EntryRequirement<'_> {
         | Command::CertificateImport(_)
         | Command::CertificateRemove { .. }
         | Command::AddSource { .. }
+        | Command::Forge(_, ForgeEvent::Connected(..) | ForgeEvent::Disconnected)
         | Command::SteerSource(_, SourceAction::Remove)
         | Command::SteerDns(_)
         | Command::Expose(_)

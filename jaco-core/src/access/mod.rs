@@ -9,6 +9,7 @@
 //! | `host_rights`, `token_request` | access to the host, and the rights of a new token |
 //! | `workloads` | the rights that compose keys require |
 //! | `logins` | the throttling of invalid tokens |
+//! | `oidc` | the sign-in at an OpenID Connect provider |
 //! | `limits` | the lifetimes of tokens and the sizes of secrets |
 //!
 //! Invariant (`tests/access/access_props.rs`): a token cannot change anything outside its role and
@@ -20,6 +21,7 @@ pub mod entry;
 pub(crate) mod host_rights;
 pub mod limits;
 pub mod logins;
+pub mod oidc;
 pub mod refusals;
 pub mod rpc;
 pub mod token_request;
@@ -28,6 +30,7 @@ pub mod workloads;
 
 use std::collections::BTreeSet;
 
+use crate::cluster::shown_state::ShownState;
 use crate::cluster::{ClusterState, Command};
 use crate::error::{Error, ErrorCode};
 use crate::hash::sha256_hex;
@@ -49,6 +52,8 @@ pub struct Caller {
     pub write_id: Option<Secret>,
     /// The trace that the call belongs to.
     pub trace: Option<TraceParent>,
+    /// The state for which the caller has confirmed this write.
+    pub shown: Option<ShownState>,
 }
 
 impl Caller {
@@ -60,6 +65,7 @@ impl Caller {
             Some(id) => Command::Once {
                 id,
                 trace: self.trace.clone(),
+                shown: self.shown.clone(),
                 command: Box::new(command),
             },
             None => command,
@@ -91,6 +97,7 @@ impl Caller {
             rights: Rights::every(),
             write_id: None,
             trace: None,
+            shown: None,
         }
     }
 
@@ -102,6 +109,7 @@ impl Caller {
             rights: Rights::of(Role::Read),
             write_id: None,
             trace: None,
+            shown: None,
         }
     }
 
@@ -118,6 +126,7 @@ impl Caller {
             rights: token.rights.clone(),
             write_id: None,
             trace: None,
+            shown: None,
         })
     }
 

@@ -50,6 +50,7 @@ const OPERATE: Need = Need::Role(Role::Operate);
 const DEPLOY: Need = Need::Role(Role::Deploy);
 const ADMIN: Need = Need::Role(Role::Admin);
 
+const ACTIONS: &str = "console; each action needs the role of its command";
 const PUSHES: &str = "deploy, image push; of a name outside `jaco/<deployment>/`: admin";
 
 /// All API calls, in the order of the proto files.
@@ -207,8 +208,20 @@ pub const RPCS: &[Rpc] = &[
     rpc("Releases/PlanRollback", READ, true, "rollback --dry-run"),
     rpc("Releases/ApplyVariables", DEPLOY, true, "env apply"),
     rpc("Releases/UpdateImage", DEPLOY, true, "image update"),
-    rpc("Releases/PlanVariables", DEPLOY, true, "console"),
-    rpc("Releases/PlanImage", DEPLOY, true, "console"),
+    rpc(
+        "Releases/PlanVariables",
+        DEPLOY,
+        true,
+        "env apply; only its plan",
+    ),
+    rpc(
+        "Releases/PlanImage",
+        DEPLOY,
+        true,
+        "image update; only its plan",
+    ),
+    rpc("Releases/PlanAction", OPERATE, true, ACTIONS),
+    rpc("Releases/PerformAction", OPERATE, true, ACTIONS),
     rpc("Releases/Subscribe", ADMIN, false, "notify add --deploys"),
     rpc("Releases/Undelete", DEPLOY, true, "undelete"),
     rpc("Imports/Prepare", DEPLOY, true, "deploy --move-in"),
@@ -250,6 +263,8 @@ pub const RPCS: &[Rpc] = &[
     rpc("Source/SyncNow", DEPLOY, true, "source sync"),
     rpc("Source/Pause", DEPLOY, true, "source pause"),
     rpc("Source/Resume", DEPLOY, true, "source resume"),
+    rpc("Source/ConnectForge", ADMIN, false, "source connect"),
+    rpc("Source/DisconnectForge", ADMIN, false, "source disconnect"),
     rpc("Exposure/Status", ADMIN, false, "api status"),
     rpc("Exposure/Expose", ADMIN, false, "api expose"),
     rpc("Exposure/Hide", ADMIN, false, "api hide"),

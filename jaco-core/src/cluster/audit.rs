@@ -110,6 +110,8 @@ event_types! {
     DnsRelease = "dns_release",
     SourceAdd = "source_add",
     SourceApprove = "source_approve",
+    SourceConnect = "source_connect",
+    SourceDisconnect = "source_disconnect",
     SourceSync = "source_sync",
     SourcePause = "source_pause",
     SourceResume = "source_resume",

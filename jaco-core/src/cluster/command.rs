@@ -17,6 +17,7 @@ use super::console_logins::{ConsoleSession, LoginProof};
 use super::dns_zones::{DnsAction, DnsReport};
 use super::exposure::ApiExposure;
 use super::failed_run::LastLine;
+use super::forge::ForgeEvent;
 use super::image_updates::TagCommand;
 use super::incidents::{NotifiedState, ReceiverKind, Topic};
 use super::key_records::KeyStep;
@@ -31,6 +32,7 @@ use super::registry_logins::RegistryName;
 use super::replica::Observation;
 pub use super::replica::Skip;
 use super::rights::{Author, Rights, Role};
+use super::shown_state::ShownState;
 use super::sources::{GitSource, SourceAction, SourceApply, SourceFailure};
 use super::state::ClusterState;
 pub use super::step::{Load, Step};
@@ -303,6 +305,9 @@ pub enum Command {
         id: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         trace: Option<TraceParent>,
+        /// The state without which the command is refused.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shown: Option<ShownState>,
         command: Box<Command>,
     },
     /// Stores a node's observations of its replicas.
@@ -369,6 +374,8 @@ pub enum Command {
     },
     /// Syncs, pauses, resumes or removes a git source.
     SteerSource(DeploymentName, SourceAction),
+    /// Changes the link of a git source to its forge.
+    Forge(DeploymentName, ForgeEvent),
     /// Records the progress of a poll.
     ReportCommit(DeploymentName, CommitReport),
     /// Records a poll that led to no apply: the commit that needs none, or the failure.

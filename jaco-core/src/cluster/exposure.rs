@@ -6,6 +6,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::files::FileVersion;
 use crate::id::Identity;
 
 /// The settings of `jaco api expose`.
@@ -17,6 +18,36 @@ pub struct ApiExposure {
     /// True if the domain also serves the console.
     pub console: bool,
     pub sign_on: Option<SingleSignOn>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provider: Option<IdentityProvider>,
+}
+
+impl ApiExposure {
+    pub(crate) fn without_secret(&self) -> Self {
+        let mut shown = self.clone();
+        if let Some(provider) = &mut shown.provider {
+            provider.client_secret = None;
+        }
+        shown
+    }
+}
+
+/// The OpenID Connect provider of the console and of `jaco login`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct IdentityProvider {
+    pub issuer: String,
+    pub client_id: String,
+    /// The blob with the secret, or `None` for a public client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub client_secret: Option<FileVersion>,
+    /// The claim that lists a person's groups.
+    pub groups_claim: String,
+    pub session_seconds: u64,
+    /// Email addresses, or `*@domain`, each with the token whose rights they get.
+    pub people: Vec<(String, Identity)>,
+    /// The same for groups. The first match counts, and people come first.
+    pub groups: Vec<(String, Identity)>,
 }
 
 /// The login server of the console.

@@ -47,6 +47,7 @@ pub mod images;
 pub mod incidents;
 pub mod invariants;
 
+pub mod forge;
 pub(crate) mod key_records;
 pub(crate) mod lineage;
 pub mod mail;
@@ -70,6 +71,7 @@ mod revision_cause;
 pub(crate) mod rights;
 pub mod rollout;
 pub(crate) mod rows;
+pub mod shown_state;
 pub mod sources;
 pub mod state;
 mod step;

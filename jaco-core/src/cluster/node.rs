@@ -133,6 +133,9 @@ pub struct NodeReport {
     /// Ingress listeners that failed to open, as a map from address to reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub closed: BTreeMap<String, String>,
+    /// True if `http_addr` or `https_addr` is an IPv4 address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_web_ipv4_only: bool,
     /// Problems with the host, by name. Each value has the form `<problem>; <advice>`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub host: BTreeMap<String, HostProblem>,

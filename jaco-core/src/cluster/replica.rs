@@ -221,6 +221,8 @@ pub enum CauseKind {
     NeverHealthy,
     /// The container ran until its host went down.
     HostRestarted,
+    /// A person has aborted the update.
+    Aborted,
 }
 
 impl Cause {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::builds::SourceBuilder;
 use super::files::FileVersion;
+use super::forge::ForgeLink;
 use super::revision_cause::RevisionCause;
 use crate::error::Error;
 use crate::id::{DeploymentName, Identity, MAX_DEPLOYMENT_NAME, is_dns_label};
@@ -81,6 +82,8 @@ pub(crate) struct SourceRecord {
     /// The notices about the files that were applied last.
     #[serde(default)]
     pub(crate) notices: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) forge: Option<ForgeLink>,
 }
 
 /// The reason why a poll changed nothing.
@@ -136,6 +139,25 @@ impl GitSource {
         };
         let is_host = host.starts_with(|first: char| first.is_ascii_alphanumeric());
         (is_host && !authority.contains('/')).then_some(name)
+    }
+
+    /// Returns the web address of the repository, as the common forges derive it.
+    pub(crate) fn web_url(&self) -> Option<String> {
+        let location = match self.url.split_once("://") {
+            Some(("https", rest)) => rest.to_owned(),
+            Some(("ssh", rest)) => {
+                let (authority, path) = rest.split_once('/')?;
+                let host = authority.strip_prefix("git@")?.split(':').next()?;
+                format!("{host}/{path}")
+            }
+            None if !self.url.contains(":/") => {
+                self.url.strip_prefix("git@")?.replacen(':', "/", 1)
+            }
+            _ => return None,
+        };
+        let repository = location.trim_end_matches('/').trim_end_matches(".git");
+
+        Some(format!("https://{repository}"))
     }
 
     /// Checks that no network on the internet can change what is fetched.

@@ -258,8 +258,19 @@ impl ClusterState {
         let credentials = self.sources.iter().filter_map(|(name, source)| {
             Some((format!("source/{name}"), source.credential.as_ref()?))
         });
+        let forges = self.sources.iter().filter_map(|(name, source)| {
+            Some((format!("forge/{name}"), &source.forge.as_ref()?.secrets))
+        });
+        let provider = self.exposure.iter().filter_map(|exposure| {
+            let secret = exposure.provider.as_ref()?.client_secret.as_ref()?;
+            Some(("provider/client-secret".to_owned(), secret))
+        });
 
-        files.chain(credentials).chain(variables)
+        files
+            .chain(credentials)
+            .chain(variables)
+            .chain(forges)
+            .chain(provider)
     }
 
     /// Looks up a deployment by name.

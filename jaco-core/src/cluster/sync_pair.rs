@@ -34,6 +34,8 @@ pub struct SyncPair {
     pub login: Option<StandbyLogin>,
     /// The log that it lacks while it catches up.
     pub lag_bytes: Option<u64>,
+    /// A position that the primary's data has had. A server whose data lacks it does not start.
+    pub reached: Option<LogPosition>,
     /// The update that waits for a switchover.
     pub update: Option<SwitchRequest>,
     /// The latest failure, until a standby is synchronous.
@@ -65,6 +67,14 @@ pub enum SyncPhase {
     SwitchingOver,
     /// The standby takes over from a primary that has failed.
     FailingOver,
+}
+
+/// A place in the write-ahead log of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogPosition {
+    /// The system identifier, which `initdb` chooses.
+    pub system: u64,
+    pub offset: u64,
 }
 
 /// The access that a primary grants to the standby of one attempt.
@@ -103,6 +113,8 @@ pub struct SwitchRequest {
     pub since: Timestamp,
     /// True if the primary must be replaced in place after all.
     pub has_failed: bool,
+    /// True if PostgreSQL has rejected the revision's settings, so that the primary must stay.
+    pub is_rejected: bool,
 }
 
 /// A node's report about one attempt.
@@ -116,6 +128,8 @@ pub enum SyncEvent {
     CaughtUp,
     /// Commits wait for the standby, and it has all earlier ones.
     Confirmed,
+    /// Both servers have the log up to this position.
+    Reached(LogPosition),
     Checkpointed,
     /// The primary asks to continue without the standby, for this reason.
     Failed(String),

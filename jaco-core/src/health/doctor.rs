@@ -129,6 +129,7 @@ pub fn diagnose(
         .flat_map(|checked| of_network(state, checked));
 
     let mut findings: Vec<Finding> = locked_out_groups(state)
+        .chain(unreported_commits(state))
         .chain(of_state.map(|problem| problem.finding))
         .chain(of_network)
         .collect();
@@ -140,14 +141,10 @@ pub fn diagnose(
 /// Returns the groups of single sign-on that have no active token. They open no incident, since an
 /// admin may have revoked the token on purpose.
 fn locked_out_groups(state: &ClusterState) -> impl Iterator<Item = Finding> {
-    let sign_on = state
+    state
         .exposure
-        .as_ref()
-        .and_then(|exposure| exposure.sign_on.clone());
-
-    sign_on
-        .into_iter()
-        .flat_map(|sign_on| sign_on.groups)
+        .iter()
+        .flat_map(|exposure| exposure.grants())
         .filter(|(_, token)| state.active_token(token).is_none())
         .map(|(group, token)| Finding {
             severity: Severity::Warning,
@@ -159,6 +156,21 @@ fn locked_out_groups(state: &ClusterState) -> impl Iterator<Item = Finding> {
             ),
             advice: format!("run `jaco token issue {token}`, which keeps its limits"),
         })
+}
+
+/// Returns the sources whose forge refuses commit statuses. Their deploys continue.
+fn unreported_commits(state: &ClusterState) -> impl Iterator<Item = Finding> {
+    state.sources.iter().filter_map(|(name, source)| {
+        let reason = source.forge.as_ref()?.failure.as_ref()?;
+
+        Some(Finding {
+            severity: Severity::Warning,
+            deployment: Some(name.clone()),
+            node: None,
+            problem: format!("the commits of {name} get no status at the forge: {reason}"),
+            advice: format!("give `jaco source connect {name}` a token that may write statuses"),
+        })
+    })
 }
 
 /// Returns the failed network checks and the slow links between reachable nodes. Unreachable nodes

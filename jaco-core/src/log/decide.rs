@@ -44,8 +44,8 @@ use crate::cluster::sources::GitSource;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volumes::VolumeAccess;
 use crate::deployments::decide::{
-    crashes, deleted, deploy, failed_runs, files, image_updates, locks, maintenance, move_holds,
-    one_offs, previews, releases, schedule, settings, sources, usage, variables,
+    crashes, deleted, deploy, failed_runs, files, forges, image_updates, locks, maintenance,
+    move_holds, one_offs, previews, releases, schedule, settings, sources, usage, variables,
 };
 use crate::deployments::rollouts::{job_reruns, lifecycle, update_actions, updates};
 use crate::deployments::{rules, way_back};
@@ -84,10 +84,11 @@ pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
     };
 
     let caller = authorize(&next, proposal)?;
-    if let Command::Once { id, .. } = &proposal.command
-        && let Some(written) = next.written.get(id)
-    {
-        return Ok(written.outcome.clone());
+    if let Command::Once { id, shown, .. } = &proposal.command {
+        if let Some(written) = next.written.get(id) {
+            return Ok(written.outcome.clone());
+        }
+        shown.iter().try_for_each(|shown| shown.check(state))?;
     }
 
     releases::record_served(&mut next, &caller.rights);
@@ -412,6 +413,7 @@ fn run(state: &mut ClusterState, caller: &EntryCaller, command: &Command) -> App
             credential.clone(),
         ),
         Command::SteerSource(name, action) => sources::steer(state, identity, name, *action),
+        Command::Forge(name, event) => forges::apply(state, identity, name, event.clone()),
         Command::ReportCommit(name, report) => {
             sources::record_progress(state, name, report.clone())
         }
@@ -502,6 +504,7 @@ fn observe(state: &mut ClusterState, node: &NodeName, observations: &[Observed])
         if seen.is_crash {
             crashes::record(state, &replica);
         }
+        sync_reports::after_observation(state, &replica);
     }
     Ok(Outcome::Done)
 }

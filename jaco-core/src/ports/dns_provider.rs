@@ -23,9 +23,10 @@ pub trait DnsProvider: Send + Sync + 'static {
         names: &BTreeSet<String>,
     ) -> Result<Vec<RecordSet>, DnsProviderError>;
 
-    /// Replaces a set without leaving it empty in between. Where the provider allows, it fails if
-    /// the set has changed since it was read.
-    async fn replace(&self, change: &RecordSetChange) -> Result<(), DnsProviderError>;
+    /// Applies the changes of several names, those of each in order, and as fast as the provider's
+    /// limits allow. No set is empty in between. Where the provider allows, a change fails if its
+    /// set has changed since it was read. After an error, any of the changes may have been made.
+    async fn apply(&self, names: &[Vec<RecordSetChange>]) -> Result<(), DnsProviderError>;
 }
 
 /// A failed change to a zone. The message is shown to operators and contains no credentials.

@@ -21,6 +21,7 @@ pub mod floating_address;
 pub mod git;
 pub mod host_lookup;
 pub mod host_network;
+pub mod identity_provider;
 pub mod ingress_proxy;
 pub mod log_archive;
 pub mod mailer;

@@ -8,10 +8,16 @@ pub use crate::health::notify::WebhookReply;
 #[async_trait]
 pub trait Webhook: Send + Sync + 'static {
     /// Posts `json` and returns the response within seconds. Redirects are not followed.
+    /// `token` becomes the bearer token.
     ///
     /// # Errors
     ///
     /// Returns the reason if there is no response. It omits the URL's path, which is often a
     /// secret.
-    async fn post(&self, url: &str, json: String) -> Result<WebhookReply, String>;
+    async fn post(
+        &self,
+        url: &str,
+        token: Option<&str>,
+        json: String,
+    ) -> Result<WebhookReply, String>;
 }

@@ -424,6 +424,9 @@ impl<'a> Update<'a> {
         if let (Dependencies::Failed(cause), true) = (&self.dependencies, is_open) {
             return Some(cause.clone());
         }
+        if let Some(reason) = self.deployment.rejected_update(self.name) {
+            return Some(Cause::plain(reason).blaming(self.name));
+        }
         let mut failures: Vec<Cause> = current.iter().filter_map(|r| self.failure(r)).collect();
         let is_new = |replica: &&Arc<Replica>| replica.placed_at >= rollout.started_at;
         if !current.iter().any(is_new) {

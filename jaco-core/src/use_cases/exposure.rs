@@ -104,7 +104,7 @@ pub async fn sign_on(
     log_in(plane, ids, LoginProof::SignOn { person, token }).await
 }
 
-async fn log_in(
+pub(super) async fn log_in(
     plane: &dyn ControlPlane,
     ids: &dyn Ids,
     proof: LoginProof,

@@ -1,6 +1,8 @@
 //! API operations that combine several reads and writes of the control plane.
 
+pub mod actions;
 pub mod exposure;
+pub mod forges;
 pub mod host_data;
 mod offload;
 pub mod receipt;
@@ -8,6 +10,7 @@ pub mod recovery;
 pub mod rehearsal;
 pub mod releases;
 mod revisions;
+pub mod sign_in;
 pub mod sources;
 pub mod variables;
 pub mod way_back;

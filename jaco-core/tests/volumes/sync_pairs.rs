@@ -2,14 +2,16 @@
 
 use jaco_core::cluster::deployment::{Cause, Phase, Replica, ReplicaState};
 use jaco_core::cluster::node::NodeCondition;
-use jaco_core::cluster::sync_pair::{StandbyData, StandbyLogin, SyncEvent, SyncPair, SyncPhase};
+use jaco_core::cluster::sync_pair::{
+    LogPosition, StandbyData, StandbyLogin, SyncEvent, SyncPair, SyncPhase,
+};
 use jaco_core::cluster::volume_copies::{CopyEvent, CopyFinding};
 use jaco_core::cluster::volumes::{InstanceState, VolumeId};
 use jaco_core::cluster::{Command, invariants};
 use jaco_core::health::doctor::diagnose;
 use jaco_core::id::NodeName;
 use jaco_core::network::forwarding::forwards;
-use jaco_core::node::containers::{desired, restarts};
+use jaco_core::node::containers::{desired, postgres, restarts};
 use jaco_core::ports::consensus::ConsensusStatus;
 use jaco_core::volumes::standby::owned_leases;
 use jaco_core::volumes::transfers::{plan_move, plan_promotion};
@@ -101,6 +103,20 @@ fn advance(cluster: &mut Cluster, seconds: u64) {
         cluster.schedule();
         wait(cluster, 1);
     }
+}
+
+fn exit(cluster: &mut Cluster, replica: &Replica, code: &str) {
+    let mut exited = seen(replica, ReplicaState::Failed);
+    exited.observation.cause = Some(Cause {
+        code: None,
+        message: String::new(),
+        details: [("exit_code".to_owned(), code.to_owned())].into(),
+        kind: None,
+    });
+    cluster.must(Command::Observe {
+        node: replica.node.clone(),
+        observations: vec![exited],
+    });
 }
 
 fn findings(cluster: &Cluster) -> String {
@@ -288,17 +304,7 @@ fn with_outdated_primary() -> (Cluster, Replica, Replica) {
     ));
 
     let standby = standby(&cluster);
-    let mut exited = seen(&standby, ReplicaState::Failed);
-    exited.observation.cause = Some(Cause {
-        code: None,
-        message: String::new(),
-        details: [("exit_code".to_owned(), "78".to_owned())].into(),
-        kind: None,
-    });
-    cluster.must(Command::Observe {
-        node: standby.node.clone(),
-        observations: vec![exited],
-    });
+    exit(&mut cluster, &standby, "78");
 
     advance(&mut cluster, 5);
     assert!(replicas(&cluster, "db").is_empty());
@@ -325,6 +331,78 @@ fn primary_with_an_old_disk_overwrites_nothing() {
         instance(&cluster, &standby.node),
         Some(InstanceState::SetAside)
     );
+}
+
+#[test]
+fn server_does_not_start_on_data_that_lacks_commits() {
+    let (mut cluster, primary, standby) = paired();
+    let required = |cluster: &Cluster| {
+        let server = only(cluster, "db");
+        postgres::required_position(&desired(&cluster.state, &server.node)[&server.id])
+    };
+    let position = LogPosition {
+        system: 7,
+        offset: 900,
+    };
+    assert!(tell(
+        &mut cluster,
+        &primary.node,
+        SyncEvent::Reached(position)
+    ));
+
+    cluster.must(scale("db", 0));
+    advance(&mut cluster, 5);
+    cluster.must(scale("db", 1));
+    cluster.schedule();
+    assert_eq!(required(&cluster), Some(position));
+
+    let server = only(&cluster, "db");
+    exit(&mut cluster, &server, "78");
+    advance(&mut cluster, 5);
+    assert!(replicas(&cluster, "db").is_empty());
+    assert!(findings(&cluster).contains("jaco volume promote"));
+
+    let mut adopting = cluster.clone();
+    let id = VolumeId::new(&"shop".into(), VOLUME, &primary.node);
+    adopting.must(Command::AdoptVolume(id));
+    adopting.schedule();
+    assert_eq!(required(&adopting), None);
+
+    promote(&mut cluster);
+    assert_eq!(only(&cluster, "db").node, standby.node);
+    assert_eq!(required(&cluster).unwrap().offset, 0);
+}
+
+#[test]
+fn primary_stays_if_the_standby_rejects_new_settings() {
+    let (mut cluster, primary, _) = paired();
+    advance(&mut cluster, 30);
+    let mistyped = POSTGRES.replace("    image", "    command: -c shared_bufers=1GB\n    image");
+    apply(&mut cluster, SYNC, &mistyped).unwrap();
+    advance(&mut cluster, 3);
+
+    let prepared = SyncEvent::Prepared(StandbyLogin::default());
+    assert!(tell(&mut cluster, &primary.node, prepared));
+    let rejecting = standby(&cluster);
+    exit(&mut cluster, &rejecting, "64");
+    advance(&mut cluster, 30);
+
+    assert_eq!(only(&cluster, "db").id, primary.id);
+    let deployment = &cluster.state.deployments["shop"];
+    assert_eq!(
+        deployment.spec().services["db"].spec_hash,
+        primary.spec_hash
+    );
+    assert_eq!(pair(&cluster).standby.unwrap().data, StandbyData::Behind);
+}
+
+#[test]
+fn no_takeover_is_predicted_for_a_standby_that_is_down() {
+    let (mut cluster, primary, standby) = paired();
+    lose(&mut cluster, &standby.node);
+
+    let fate = after_loss(&cluster.state, &primary.node, cluster.now).remove(0);
+    assert!(fate.contains("jaco volume promote"), "{fate}");
 }
 
 #[test]

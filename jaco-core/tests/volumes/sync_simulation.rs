@@ -357,6 +357,7 @@ impl World {
             }
 
             let reading = PrimaryReading {
+                system: 1,
                 is_waiting: server.waits_for.is_some(),
                 flushed: position,
                 is_flushing: false,

@@ -12,6 +12,7 @@ use jaco_core::ingress::dns_records::{
 };
 use jaco_core::node::health::intervals::RESYNC_INTERVAL;
 use jaco_core::ports::{DnsProvider, DnsProviderError};
+use parking_lot::Mutex;
 
 use super::zone_providers::ZoneProviders;
 use crate::member::LocalMember;
@@ -21,7 +22,7 @@ pub(super) struct DnsRecordLoop {
     pub(super) member: LocalMember,
     pub(super) providers: Arc<ZoneProviders>,
     pub(super) tasks: TaskSet<Domain>,
-    pub(super) follower: ZoneFollower,
+    pub(super) follower: Arc<Mutex<ZoneFollower>>,
 }
 
 #[async_trait]
@@ -41,7 +42,7 @@ impl Reconciler for DnsRecordLoop {
         let zones = active_zones(state);
         if zones.is_empty() || !self.member.consensus.status().is_leader() {
             self.tasks.cancel_all();
-            self.follower = ZoneFollower::default();
+            *self.follower.lock() = ZoneFollower::default();
 
             // Otherwise, this would show only when the leader is lost and the records must change.
             return match zones.iter().find(|zone| !self.providers.has(zone)) {
@@ -50,13 +51,13 @@ impl Reconciler for DnsRecordLoop {
             };
         }
 
-        for goal in self
-            .follower
-            .due(state, self.tasks.busy(), self.member.clock.now())
-        {
+        let now = self.member.clock.now();
+        let due = self.follower.lock().due(state, self.tasks.busy(), now);
+        for goal in due {
             let attempt = ZoneAttempt {
                 member: self.member.clone(),
                 providers: Arc::clone(&self.providers),
+                follower: Arc::clone(&self.follower),
                 goal,
             };
             self.tasks.spawn(attempt.goal.zone().clone(), attempt.run());
@@ -69,6 +70,7 @@ impl Reconciler for DnsRecordLoop {
 struct ZoneAttempt {
     member: LocalMember,
     providers: Arc<ZoneProviders>,
+    follower: Arc<Mutex<ZoneFollower>>,
     goal: ZoneGoal,
 }
 
@@ -105,15 +107,23 @@ impl ZoneAttempt {
             return Ok(None);
         }
 
-        for (name, changes) in plan.changes {
+        for (number, names) in plan.batches().into_iter().enumerate() {
+            // The first batch is always sent, so that a goal that keeps changing makes progress.
             if !self.member.consensus.status().is_leader()
                 || !self.goal.is_current(&self.member.state())
+                || number > 0 && self.follower.lock().is_overtaken(zone)
             {
                 return Ok(None);
             }
-            if let Err(error) = replace(provider, &changes).await {
-                tracing::warn!(subsystem = "dns", %name, %error, "failed to change records");
-                errors.insert(name, error.to_string());
+
+            let changes = Vec::from_iter(names.iter().map(|name| plan.changes[*name].clone()));
+            if let Err(error) = apply(provider, &changes).await {
+                tracing::warn!(subsystem = "dns", %zone, %error, "failed to change records");
+                errors.extend(
+                    names
+                        .into_iter()
+                        .map(|name| (name.clone(), error.to_string())),
+                );
             }
         }
 
@@ -140,14 +150,15 @@ impl ZoneAttempt {
     }
 }
 
-async fn replace(
+async fn apply(
     provider: &dyn DnsProvider,
-    changes: &[RecordSetChange],
+    names: &[Vec<RecordSetChange>],
 ) -> Result<(), DnsProviderError> {
-    for change in changes {
-        report_progress();
-        provider.replace(change).await?;
+    // Each request has a timeout, but the provider's limit may spread them out.
+    without_deadline(provider.apply(names)).await?;
+    report_progress();
 
+    for change in names.iter().flatten() {
         tracing::info!(
             subsystem = "dns",
             name = change.new.name,

@@ -102,6 +102,7 @@ impl Reconciler for HeartbeatLoop {
             addresses: self.host.addresses.clone(),
             metrics_port: config.metrics.map(|address| address.port()),
             closed: self.ingress.failed_listeners().into_iter().collect(),
+            is_web_ipv4_only: config.http.is_ipv4() || config.https.is_ipv4(),
             host: problems,
             failed_upgrade: self.facts.failed_upgrade(),
             is_disk_full: false,

@@ -41,6 +41,7 @@ mod cert_records;
 mod certs;
 mod cleanup;
 mod clock;
+mod commit_statuses;
 mod dns;
 mod dns_records;
 mod domain_lookups;
@@ -126,6 +127,15 @@ pub(crate) fn start(
     start_disaster_loops(supervisor, node, storage);
 
     if let Some(git) = ports.git.clone() {
+        let commit_status = commit_statuses::CommitStatusLoop {
+            member: node.member.clone(),
+            control_plane: Arc::clone(&control_plane),
+            webhook: Arc::clone(&node.notifier.webhook),
+            attempts: Default::default(),
+            tasks: TaskSet::new(supervisor, "commit_status"),
+        };
+        supervisor.spawn_loop(&node.member, commit_status);
+
         let source = sources::SourceLoop {
             poller: Arc::new(sources::SourcePoller {
                 member: node.member.clone(),

@@ -47,7 +47,7 @@ impl Notifier {
             .open_text(&incidents::record(receiver), address_sealed)?;
 
         if !mail::is_mail(&address) {
-            let reply = self.webhook.post(&address, message).await;
+            let reply = self.webhook.post(&address, None, message).await;
             return notify::delivery_result(reply).map_err(DeliveryError::Rejected);
         }
 

@@ -140,7 +140,7 @@ impl Tracer for Absent {
 
 #[async_trait]
 impl Webhook for Absent {
-    async fn post(&self, _: &str, _: String) -> Result<WebhookReply, String> {
+    async fn post(&self, _: &str, _: Option<&str>, _: String) -> Result<WebhookReply, String> {
         Err(UNSUPPORTED.to_owned())
     }
 }

@@ -20,6 +20,7 @@ use jaco_testkit::project::Project;
 
 use crate::pause::rate_on;
 
+const COMMIT_INTERVAL: Duration = Duration::from_millis(20);
 const PATRONI: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/patroni.sh");
 const PATRONI_SERVERS: &str =
     "host=127.0.0.1,127.0.0.1 port=15431,15432 user=postgres target_session_attrs=read-write";
@@ -54,7 +55,7 @@ fn measure_jaco(rounds: usize) -> Result<[Vec<f64>; 2]> {
     let (mut failovers, mut switchovers) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
         let hosts = await_pair(&bed)?;
-        let client = CommitClient::on(hosts[2], "")?;
+        let client = CommitClient::on(hosts[2], "", COMMIT_INTERVAL)?;
 
         failovers.push(gap(&client, || hosts[0].power_off())?);
         hosts[0].power_on()?;
@@ -70,7 +71,7 @@ fn measure_jaco(rounds: usize) -> Result<[Vec<f64>; 2]> {
 
 fn measure_patroni(rounds: usize) -> Result<[Vec<f64>; 2]> {
     patroni(&["start", COMMITS])?;
-    let client = CommitClient::start(PATRONI_SERVERS)?;
+    let client = CommitClient::start(PATRONI_SERVERS, COMMIT_INTERVAL)?;
 
     let (mut failovers, mut switchovers) = (Vec::new(), Vec::new());
     for _ in 0..rounds {

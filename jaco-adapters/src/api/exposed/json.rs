@@ -146,7 +146,7 @@ pub(super) fn failure(error: &Error) -> Response<Body> {
     response
 }
 
-fn respond(status: StatusCode, json: impl Into<Bytes>) -> Response<Body> {
+pub(super) fn respond(status: StatusCode, json: impl Into<Bytes>) -> Response<Body> {
     let mut response = Response::new(Body::new(Full::new(json.into())));
     *response.status_mut() = status;
 
@@ -154,4 +154,13 @@ fn respond(status: StatusCode, json: impl Into<Bytes>) -> Response<Body> {
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
+}
+
+/// Returns the value of a header, which is empty if the request has none.
+pub(super) fn header<'a>(request: &'a Request<Body>, name: &str) -> &'a str {
+    let value = request.headers().get(name);
+
+    value
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default()
 }

@@ -5,10 +5,12 @@
 //! |---|---|
 //! | gRPC | the services of the API |
 //! | `/v1/tunnel` | the same services, with gRPC inside plain requests |
+//! | `/v1/push/…` | the webhooks of forges |
 //! | `/v1/…` | the same services, with JSON in place of protobuf |
 //! | any other | the console |
 
 mod json;
+mod pushes;
 mod tunnels;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -19,6 +21,7 @@ use http::header::CONNECTION;
 use http::{HeaderValue, Request, Response, Version};
 use hyper::body::Body as _;
 use jaco_client::transport::tunnel;
+use jaco_core::deployments::sources::forge::WEBHOOK_PATH;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::hash::sha256_hex;
 use jaco_core::ingress::exposed_api::PROOF_HEADER;
@@ -28,6 +31,7 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{Layer, ServiceExt};
 
+use self::json::header;
 use self::tunnels::TunnelEndpoint;
 use super::server::{self, ApiGate, Authentication, Traced};
 use crate::transport::gate::Gate;
@@ -126,6 +130,8 @@ impl ExposedApi {
                 routes: &self.routes,
             };
             endpoint.answer(request).await
+        } else if let Some(name) = request.uri().path().strip_prefix(WEBHOOK_PATH) {
+            pushes::answer(&*self.control_plane, name.into(), request).await
         } else if request.uri().path().starts_with(json::PREFIX) {
             json::answer(request, &self.gate, |call| self.call(call)).await
         } else {
@@ -146,12 +152,4 @@ impl ExposedApi {
         let Ok(response) = Traced.layer(self.routes.clone()).oneshot(request).await;
         response
     }
-}
-
-fn header<'a>(request: &'a Request<Body>, name: &str) -> &'a str {
-    let value = request.headers().get(name);
-
-    value
-        .and_then(|value| value.to_str().ok())
-        .unwrap_or_default()
 }

@@ -2,12 +2,15 @@
 
 use jaco_client::transport::convert::{JsonReply, answer};
 use jaco_core::access::Role;
-use jaco_core::cluster::exposure::{ApiExposure, SingleSignOn};
+use jaco_core::cluster::exposure::{ApiExposure, IdentityProvider, SingleSignOn};
+use jaco_core::id::Identity;
 use jaco_core::ingress::view::exposure::{self, ConsoleLink, ExposureStatus};
 use jaco_core::use_cases::exposure::{expose, issue_link};
+use jaco_core::use_cases::sign_in::prepare_provider;
 use tonic::{Request, async_trait};
 
 use super::{Api, non_empty, refuse};
+use crate::api::oidc::OidcClient;
 use crate::system::SystemIds;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::exposure_server::Exposure;
@@ -24,12 +27,37 @@ impl Exposure for Api {
 
     async fn expose(&self, request: Request<proto::ExposeRequest>) -> JsonReply<ExposureStatus> {
         let (caller, request) = self.authenticated(request)?;
-        let settings = ApiExposure {
+        let mut settings = ApiExposure {
             domain: request.domain.to_ascii_lowercase(),
             allow: request.allow,
             console: request.console,
             sign_on: request.sign_on.map(sign_on),
+            provider: None,
         };
+
+        if let Some(wanted) = request.provider {
+            let mut provider = IdentityProvider {
+                issuer: wanted.issuer,
+                client_id: wanted.client_id,
+                client_secret: None,
+                groups_claim: wanted.groups_claim,
+                session_seconds: wanted.session_seconds,
+                people: grants(wanted.people),
+                groups: grants(wanted.groups),
+            };
+            let (plane, secret) = (&*self.control_plane, non_empty(wanted.client_secret));
+
+            prepare_provider(
+                plane,
+                &OidcClient::default(),
+                &caller,
+                &mut provider,
+                secret,
+            )
+            .await
+            .map_err(refuse)?;
+            settings.provider = Some(provider);
+        }
 
         self.write(&caller, expose(Some(settings))).await?;
         answer(&exposure::status(&*self.state_after_write().await?))
@@ -62,15 +90,19 @@ impl Exposure for Api {
 }
 
 fn sign_on(request: proto::SignOn) -> SingleSignOn {
-    let groups = request.groups.into_iter();
-
     SingleSignOn {
         url: request.url,
         login_url: request.login_url,
         user_header: request.user_header,
         groups_header: request.groups_header,
-        groups: groups
-            .map(|entry| (entry.group, entry.token.into()))
-            .collect(),
+        groups: grants(request.groups),
     }
+}
+
+fn grants(entries: Vec<proto::GroupToken>) -> Vec<(String, Identity)> {
+    let entries = entries.into_iter();
+
+    entries
+        .map(|entry| (entry.group, entry.token.into()))
+        .collect()
 }

@@ -86,12 +86,15 @@ pub struct Api {
     pushes: Arc<Semaphore>,
     /// Limits the pushes of other roles than `admin`, so that they cannot hold up an admin's.
     deployment_pushes: Arc<Semaphore>,
+    /// Limits concurrent plans of actions.
+    plans: Arc<Semaphore>,
 }
 
 /// Maximum number of concurrent blob uploads.
 const MAX_UPLOADS: usize = 4;
 /// Maximum number of concurrent image pushes.
 const MAX_PUSHES: usize = 2;
+const MAX_PLANS: usize = 8;
 
 /// Returns all services of a listener. They must be served behind an [`ApiGate`].
 pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
@@ -101,6 +104,7 @@ pub fn routes(control_plane: Arc<dyn ControlPlane>) -> Routes {
         uploads,
         pushes: Arc::new(Semaphore::new(MAX_PUSHES)),
         deployment_pushes: Arc::new(Semaphore::new(MAX_PUSHES)),
+        plans: Arc::new(Semaphore::new(MAX_PLANS)),
     };
     let services = Routes::new(ClusterServer::new(api.clone()))
         .add_service(DeployServer::new(api.clone()))

@@ -5,13 +5,16 @@ use jaco_core::cluster::variables::VariableChange;
 use jaco_core::cluster::way_back::{RollbackOrder, RollbackScope, RollbackTarget, RollbackTerms};
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::deployments::way_back::plan::RollbackPlan;
+use jaco_core::error::Error;
 use jaco_core::health::notify::subscribe_to_deploys;
 use jaco_core::health::view::receiver::{self, ReceiverList};
 use jaco_core::id::DeploymentName;
+use jaco_core::use_cases::actions::{self, ActionPlan, ActionReceipt, PlannedAction};
 use jaco_core::use_cases::{releases, way_back};
 use jaco_core::volumes::restores::RestoreOptions;
 use tonic::{Request, async_trait};
 
+use super::permits::ManifestExecutor;
 use super::{Api, refuse};
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::releases_server::Releases;
@@ -78,6 +81,29 @@ impl Releases for Api {
         answer(&planned.await.map_err(refuse)?)
     }
 
+    async fn plan_action(&self, request: Request<proto::ActionRequest>) -> JsonReply<ActionPlan> {
+        let (caller, request) = self.authenticated(request)?;
+        let action = action_of(&request).map_err(refuse)?;
+
+        // A plan may download a commit.
+        let _permit = self.plans.acquire().await;
+        let plan = actions::plan(&*self.control_plane, &ManifestExecutor, &caller, &action);
+        answer(&plan.await.map_err(refuse)?)
+    }
+
+    async fn perform_action(
+        &self,
+        request: Request<proto::ActionRequest>,
+    ) -> JsonReply<ActionReceipt> {
+        let (caller, request) = self.authenticated(request)?;
+        let action = action_of(&request).map_err(refuse)?;
+
+        let _permit = self.plans.acquire().await;
+        let plane = &*self.control_plane;
+        let receipt = actions::perform(plane, &ManifestExecutor, &caller, &action, &request.plan);
+        answer(&receipt.await.map_err(refuse)?)
+    }
+
     async fn subscribe(&self, request: Request<proto::NameRequest>) -> JsonReply<ReceiverList> {
         let (caller, request) = self.authenticated(request)?;
 
@@ -123,6 +149,11 @@ pub(super) fn rollback_order(request: &proto::RollbackRequest) -> RollbackOrder 
             if_plan: Some(request.if_plan.clone()).filter(|id| !id.is_empty()),
         },
     }
+}
+
+fn action_of(request: &proto::ActionRequest) -> Result<PlannedAction, Error> {
+    serde_json::from_str(&request.action)
+        .map_err(|error| Error::invalid("action", error.to_string()))
 }
 
 fn change_of(request: proto::ChangeVariablesRequest) -> (DeploymentName, VariableChange) {

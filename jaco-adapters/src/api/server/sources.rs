@@ -3,18 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jaco_client::transport::convert::{JsonReply, answer};
+use jaco_client::transport::convert::{JsonReply, answer, invalid};
 use jaco_core::access::{Caller, Role};
-use jaco_core::cluster::ClusterState;
 use jaco_core::cluster::builds::BuildLimits;
+use jaco_core::cluster::forge::ForgeEvent;
 use jaco_core::cluster::sources::{GitSource, SourceAction};
+use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::deployments::view::source_commits::{self, BuildOutput, CommitList, CommitPlan};
 use jaco_core::deployments::view::sources::{self, SourceList};
 use jaco_core::id::DeploymentName;
 use jaco_core::use_cases;
+use jaco_core::use_cases::forges::{self, ForgeRequest, WebhookSetup};
 use tonic::{Request, Status, async_trait};
 
 use super::{Api, non_empty, refuse};
+use crate::system::SystemIds;
 use crate::transport::proto::v1 as proto;
 use crate::transport::proto::v1::commits_server::Commits;
 use crate::transport::proto::v1::source_server::Source;
@@ -76,6 +79,42 @@ impl Source for Api {
 
     async fn resume(&self, request: Request<proto::NameRequest>) -> JsonReply<SourceList> {
         self.steer_source(request, SourceAction::Resume).await
+    }
+
+    async fn connect_forge(
+        &self,
+        request: Request<proto::ForgeRequest>,
+    ) -> JsonReply<WebhookSetup> {
+        let (caller, request) = self.authenticated(request)?;
+        let kind = serde_json::from_value(request.forge.into());
+        let request = ForgeRequest {
+            deployment: request.deployment.into(),
+            kind: kind
+                .map_err(|_| invalid("forge", "the forge must be github, gitlab or forgejo"))?,
+            repository: non_empty(request.repository),
+            token: non_empty(request.token),
+        };
+
+        let setup = forges::connect(&*self.control_plane, &SystemIds, &caller, request);
+        answer(&setup.await.map_err(refuse)?)
+    }
+
+    async fn disconnect_forge(
+        &self,
+        request: Request<proto::NameRequest>,
+    ) -> JsonReply<SourceList> {
+        let (caller, request) = self.authenticated(request)?;
+        let name = DeploymentName::new(request.name);
+
+        self.write(
+            &caller,
+            Command::Forge(name.clone(), ForgeEvent::Disconnected),
+        )
+        .await?;
+        answer(&sources::list(
+            &*self.state_after_write().await?,
+            Some(&name),
+        ))
     }
 }
 

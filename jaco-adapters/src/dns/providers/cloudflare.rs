@@ -1,6 +1,7 @@
 //! Cloudflare's API, version 4.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use http::Method;
@@ -8,14 +9,23 @@ use jaco_core::ingress::certs::dns::RECORD_TTL;
 use jaco_core::ingress::dns_records::{RecordSet, RecordSetChange, RecordSetKind};
 use jaco_core::ports::{DnsProvider, DnsProviderError};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::failure::unreadable_listing;
+use super::pacing::RequestLimit;
 use super::rest::JsonApi;
 
 pub(super) const API: &str = "https://api.cloudflare.com/client/v4";
 
+/// At most 1,200 requests in any five minutes. More would block the account for as long.
+pub(super) const LIMIT: RequestLimit = RequestLimit {
+    burst: 600,
+    interval: Duration::from_millis(500),
+};
+
 const PAGE_SIZE: usize = 500;
+/// Maximum number of records in a batch, on the free plan.
+const BATCH_SIZE: usize = 200;
 /// The TTL that stands for Cloudflare's own choice.
 const AUTOMATIC_TTL: u32 = 1;
 
@@ -75,15 +85,11 @@ impl Cloudflare {
         Ok(format!("/zones/{id}/dns_records"))
     }
 
-    async fn list(
-        &self,
-        path: &str,
-        filter: &str,
-    ) -> Result<Vec<CloudflareRecord>, DnsProviderError> {
+    async fn list(&self, path: &str) -> Result<Vec<CloudflareRecord>, DnsProviderError> {
         let mut records = Vec::new();
 
         for page in 1_u64.. {
-            let query = format!("{path}?page={page}&per_page={PAGE_SIZE}{filter}");
+            let query = format!("{path}?page={page}&per_page={PAGE_SIZE}");
             let listed = self.api.call(Method::GET, &query, None).await?;
             let found = Vec::<CloudflareRecord>::deserialize(&listed["result"])
                 .map_err(|_| unreadable_listing())?;
@@ -139,23 +145,59 @@ impl DnsProvider for Cloudflare {
     }
 
     async fn record_sets(&self, _: &BTreeSet<String>) -> Result<Vec<RecordSet>, DnsProviderError> {
-        let records = self.list(&self.records_path().await?, "").await?;
+        let records = self.list(&self.records_path().await?).await?;
         Ok(records
             .iter()
             .filter_map(CloudflareRecord::to_set)
             .collect())
     }
 
-    async fn replace(&self, change: &RecordSetChange) -> Result<(), DnsProviderError> {
-        let RecordSetChange { old, new, .. } = change;
+    async fn apply(&self, names: &[Vec<RecordSetChange>]) -> Result<(), DnsProviderError> {
         let path = self.records_path().await?;
-        let mut records = self
-            .list(&path, &format!("&name.exact={}", new.name))
-            .await?;
+        let records = self.list(&path).await?;
+
+        let mut batch = RecordBatch::default();
+        for change in names.iter().flatten() {
+            batch.add(change, &records)?;
+        }
+
+        // One batch would delete first, and does not reach the name servers as one change.
+        for (kind, entries) in [
+            ("posts", batch.posts),
+            ("patches", batch.patches),
+            ("deletes", batch.deletes),
+        ] {
+            for chunk in entries.chunks(BATCH_SIZE) {
+                let body = json!({kind: chunk});
+                self.api
+                    .call(Method::POST, &format!("{path}/batch"), Some(body))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+struct RecordBatch {
+    posts: Vec<Value>,
+    patches: Vec<Value>,
+    deletes: Vec<Value>,
+}
+
+impl RecordBatch {
+    fn add(
+        &mut self,
+        RecordSetChange { old, new }: &RecordSetChange,
+        zone: &[CloudflareRecord],
+    ) -> Result<(), DnsProviderError> {
+        let of_name = zone
+            .iter()
+            .filter(|record| record.name.eq_ignore_ascii_case(&new.name));
 
         // A record without the proxy would reveal an address that the proxy hides.
-        let is_proxied = records.iter().any(|record| record.proxied);
-        records.retain(|record| record.kind == new.kind.as_str());
+        let is_proxied = of_name.clone().any(|record| record.proxied);
+        let records = Vec::from_iter(of_name.filter(|record| record.kind == new.kind.as_str()));
         if records
             .iter()
             .any(|record| !old.values.contains(record.value()))
@@ -165,36 +207,25 @@ impl DnsProvider for Cloudflare {
             ));
         }
 
-        // A batch would delete first, and does not reach the name servers as one change.
         for value in &new.values {
             match records.iter().find(|record| record.value() == value) {
                 Some(record) if record.seconds() <= new.ttl => {}
-                Some(record) => {
-                    let body = json!({"type": record.kind, "name": new.name, "ttl": new.ttl});
-                    self.api
-                        .call(Method::PATCH, &format!("{path}/{}", record.id), Some(body))
-                        .await?;
-                }
-                None => {
-                    let body = json!({
-                        "type": new.kind.as_str(),
-                        "name": new.name,
-                        "content": new.quoted(value),
-                        "ttl": if is_proxied { AUTOMATIC_TTL } else { new.ttl },
-                        "proxied": is_proxied,
-                    });
-                    self.api.call(Method::POST, &path, Some(body)).await?;
-                }
+                Some(record) => self.patches.push(json!({"id": record.id, "ttl": new.ttl})),
+                None => self.posts.push(json!({
+                    "type": new.kind.as_str(),
+                    "name": new.name,
+                    "content": new.quoted(value),
+                    "ttl": if is_proxied { AUTOMATIC_TTL } else { new.ttl },
+                    "proxied": is_proxied,
+                })),
             }
         }
 
-        for record in &records {
-            if !new.values.contains(record.value()) {
-                self.api
-                    .call(Method::DELETE, &format!("{path}/{}", record.id), None)
-                    .await?;
-            }
-        }
+        let unwanted = records
+            .iter()
+            .filter(|record| !new.values.contains(record.value()));
+        self.deletes
+            .extend(unwanted.map(|record| json!({"id": record.id})));
         Ok(())
     }
 }

@@ -12,11 +12,20 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::failure::{refused, unreadable_listing};
+use super::pacing::{RequestLimit, side_by_side};
 use super::rest::JsonApi;
 
 pub(super) const API: &str = "https://api.hetzner.cloud/v1";
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// An allowance of 3,600 requests, which gains one each second.
+pub(super) const LIMIT: RequestLimit = RequestLimit {
+    burst: 3_600,
+    interval: Duration::from_secs(1),
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The number of actions that one request asks for.
+const ACTIONS_PER_POLL: usize = 25;
 const ACTION_TIMEOUT: Duration = Duration::from_secs(120);
 const PAGE_SIZE: usize = 50;
 /// The relative name of the zone itself.
@@ -55,6 +64,9 @@ impl HetznerSet {
     }
 }
 
+/// The method, the path and the body of a request that starts an action.
+type ZoneRequest = (Method, String, Option<Value>);
+
 pub(super) struct Hetzner {
     pub(super) api: JsonApi,
     pub(super) zone: String,
@@ -76,40 +88,74 @@ impl Hetzner {
         Ok(listed["rrsets"][0].is_object())
     }
 
-    /// Starts an action on the records of a name and type, and waits until it has finished.
-    async fn act(
-        &self,
-        name: &str,
-        kind: &str,
-        action: &str,
-        body: Value,
-    ) -> Result<(), DnsProviderError> {
+    fn action(&self, name: &str, kind: &str, action: &str, body: Value) -> ZoneRequest {
         let (zone, relative) = (&self.zone, self.relative_name(name));
         let path = format!("/zones/{zone}/rrsets/{relative}/{kind}/actions/{action}");
-        let started = self.api.call(Method::POST, &path, Some(body)).await?;
-        self.finish(action, started).await
+
+        (Method::POST, path, Some(body))
     }
 
-    async fn finish(&self, action: &str, started: Value) -> Result<(), DnsProviderError> {
-        let finished = tokio::time::timeout(ACTION_TIMEOUT, self.follow(started)).await;
-        let finished = finished.map_err(|_| DnsProviderError(format!("{action} timed out")))??;
-        if finished["action"]["status"] == "success" {
-            return Ok(());
+    /// Returns the requests that make a change, in order.
+    fn requests(&self, RecordSetChange { old, new }: &RecordSetChange) -> Vec<ZoneRequest> {
+        let (name, kind) = (self.relative_name(&new.name), new.kind.as_str());
+        let sets = format!("/zones/{}/rrsets", self.zone);
+        let values = new.values.iter();
+        let records: Value = values
+            .map(|value| json!({"value": new.quoted(value)}))
+            .collect();
+
+        if old.values.is_empty() {
+            let body = json!({"name": name, "type": kind, "ttl": new.ttl, "records": records});
+            return vec![(Method::POST, sets, Some(body))];
         }
-        let message = finished["action"]["error"]["message"].as_str();
-        Err(refused(
-            format!("{action} failed"),
-            message.unwrap_or_default(),
-        ))
+        if new.values.is_empty() {
+            return vec![(Method::DELETE, format!("{sets}/{name}/{kind}"), None)];
+        }
+
+        let mut requests = Vec::new();
+        if old.values != new.values {
+            requests.push(self.action(&new.name, kind, "set_records", json!({"records": records})));
+        }
+        if old.ttl != new.ttl {
+            requests.push(self.action(&new.name, kind, "change_ttl", json!({"ttl": new.ttl})));
+        }
+        requests
     }
 
-    async fn follow(&self, mut response: Value) -> Result<Value, DnsProviderError> {
-        while response["action"]["status"] == "running" {
+    /// Starts the actions side by side, and waits until all have finished.
+    async fn run(&self, requests: Vec<ZoneRequest>) -> Result<(), DnsProviderError> {
+        let calls = requests.into_iter().map(|(method, path, body)| async move {
+            Ok(self.api.call(method, &path, body).await?["action"].take())
+        });
+        let started: Vec<Result<Value, DnsProviderError>> = side_by_side(calls.collect()).await;
+
+        let finished = self.finish(started.into_iter().collect::<Result<_, _>>()?);
+        let finished = tokio::time::timeout(ACTION_TIMEOUT, finished).await;
+        finished.map_err(|_| DnsProviderError::new("an action has timed out"))?
+    }
+
+    async fn finish(&self, mut actions: Vec<Value>) -> Result<(), DnsProviderError> {
+        loop {
+            actions.retain(|action| action["status"] != "success");
+            if let Some(failed) = actions.iter().find(|action| action["status"] != "running") {
+                let message = failed["error"]["message"].as_str();
+                return Err(refused("an action has failed", message.unwrap_or_default()));
+            }
+            if actions.is_empty() {
+                return Ok(());
+            }
+
             tokio::time::sleep(POLL_INTERVAL).await;
-            let path = format!("/actions/{}", response["action"]["id"]);
-            response = self.api.call(Method::GET, &path, None).await?;
+            for running in std::mem::take(&mut actions).chunks(ACTIONS_PER_POLL) {
+                let ids = running.iter().map(|action| format!("id={}", action["id"]));
+                let path = format!("/actions?{}", Vec::from_iter(ids).join("&"));
+                let listed = self.api.call(Method::GET, &path, None).await?;
+                actions.extend(
+                    Vec::<Value>::deserialize(&listed["actions"])
+                        .map_err(|_| unreadable_listing())?,
+                );
+            }
         }
-        Ok(response)
     }
 }
 
@@ -122,12 +168,14 @@ impl DnsProvider for Hetzner {
         if !self.has_records(name).await? {
             body["ttl"] = RECORD_TTL.into();
         }
-        self.act(name, "TXT", "add_records", body).await
+        self.run(vec![self.action(name, "TXT", "add_records", body)])
+            .await
     }
 
     async fn remove(&self, name: &str, value: &str) -> Result<(), DnsProviderError> {
         let body = json!({"records": records(value)});
-        self.act(name, "TXT", "remove_records", body).await
+        self.run(vec![self.action(name, "TXT", "remove_records", body)])
+            .await
     }
 
     async fn record_sets(&self, _: &BTreeSet<String>) -> Result<Vec<RecordSet>, DnsProviderError> {
@@ -150,39 +198,21 @@ impl DnsProvider for Hetzner {
         Ok(sets)
     }
 
-    async fn replace(&self, change: &RecordSetChange) -> Result<(), DnsProviderError> {
-        let RecordSetChange { old, new, .. } = change;
-        let name = self.relative_name(&new.name);
-        let kind = new.kind.as_str();
-        let sets = format!("/zones/{}/rrsets", self.zone);
-        let records: Value = new
-            .values
-            .iter()
-            .map(|value| json!({"value": new.quoted(value)}))
-            .collect();
-
-        if old.values.is_empty() {
-            let body = json!({"name": name, "type": kind, "ttl": new.ttl, "records": records});
-            let started = self.api.call(Method::POST, &sets, Some(body)).await?;
-            return self.finish("create_rrset", started).await;
-        }
-        if new.values.is_empty() {
-            let started = self
-                .api
-                .call(Method::DELETE, &format!("{sets}/{name}/{kind}"), None)
-                .await?;
-            return self.finish("delete_rrset", started).await;
+    async fn apply(&self, names: &[Vec<RecordSetChange>]) -> Result<(), DnsProviderError> {
+        let mut queues = Vec::new();
+        for changes in names {
+            let requests = changes.iter().flat_map(|change| self.requests(change));
+            queues.push(Vec::from_iter(requests).into_iter());
         }
 
-        if old.values != new.values {
-            self.act(&new.name, kind, "set_records", json!({"records": records}))
-                .await?;
+        // Each round has the next request of every name.
+        loop {
+            let round = Vec::from_iter(queues.iter_mut().filter_map(Iterator::next));
+            if round.is_empty() {
+                return Ok(());
+            }
+            self.run(round).await?;
         }
-        if old.ttl != new.ttl {
-            self.act(&new.name, kind, "change_ttl", json!({"ttl": new.ttl}))
-                .await?;
-        }
-        Ok(())
     }
 }
 

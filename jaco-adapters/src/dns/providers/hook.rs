@@ -86,12 +86,14 @@ impl DnsProvider for DnsHook {
         Ok(sets)
     }
 
-    async fn replace(&self, change: &RecordSetChange) -> Result<(), DnsProviderError> {
-        let new = &change.new;
-        let ttl = new.ttl.to_string();
-        let mut arguments = vec![new.kind.as_str(), &ttl];
-        arguments.extend(new.values.iter().map(String::as_str));
+    async fn apply(&self, names: &[Vec<RecordSetChange>]) -> Result<(), DnsProviderError> {
+        for RecordSetChange { new, .. } in names.iter().flatten() {
+            let ttl = new.ttl.to_string();
+            let mut arguments = vec![new.kind.as_str(), &ttl];
+            arguments.extend(new.values.iter().map(String::as_str));
 
-        self.run("set", &new.name, &arguments).await.map(drop)
+            self.run("set", &new.name, &arguments).await?;
+        }
+        Ok(())
     }
 }

@@ -20,6 +20,7 @@ use jaco_core::ingress::dns_records::{RecordSet, RecordSetChange, RecordSetKind}
 use jaco_core::ports::{Clock, DnsProvider, DnsProviderError};
 
 use super::failure::{REQUEST_TIMEOUT, refused};
+use super::pacing::side_by_side;
 use crate::dns::exchange;
 use crate::system::SystemClock;
 
@@ -206,26 +207,34 @@ impl DnsProvider for DynamicUpdates {
         self.is_in_use(&self.zone).await?;
 
         let mut sets = Vec::new();
-        for name in names {
-            sets.extend(self.read(name).await?);
+        for read in side_by_side(names.iter().map(|name| self.read(name)).collect()).await {
+            sets.extend(read?);
         }
         Ok(sets)
     }
 
-    async fn replace(&self, change: &RecordSetChange) -> Result<(), DnsProviderError> {
-        let RecordSetChange { old, new, .. } = change;
-        let whole_set = |class| without_data(&old.name, class, record_type(old.kind));
+    async fn apply(&self, names: &[Vec<RecordSetChange>]) -> Result<(), DnsProviderError> {
+        let updates = names.iter().map(|changes| self.replace(changes));
+
+        side_by_side(updates.collect()).await.into_iter().collect()
+    }
+}
+
+impl DynamicUpdates {
+    /// Applies the changes of a name at once, and only if its sets are still the old ones.
+    async fn replace(&self, changes: &[RecordSetChange]) -> Result<(), DnsProviderError> {
         let mut message = self.empty_update()?;
 
-        // The server applies the update at once, and only if the set is still the old one.
-        if old.values.is_empty() {
-            message.add_pre_requisite(whole_set(DNSClass::NONE)?);
-        } else {
-            message.add_pre_requisites(records(old, 0)?);
-            message.add_update(whole_set(DNSClass::ANY)?);
+        for RecordSetChange { old, new } in changes {
+            let complete_set = |class| without_data(&old.name, class, record_type(old.kind));
+            if old.values.is_empty() {
+                message.add_pre_requisite(complete_set(DNSClass::NONE)?);
+            } else {
+                message.add_pre_requisites(records(old, 0)?);
+                message.add_update(complete_set(DNSClass::ANY)?);
+            }
+            message.add_updates(records(new, new.ttl)?);
         }
-        message.add_updates(records(new, new.ttl)?);
-
         self.check(&self.send(message).await?, "update")
     }
 }

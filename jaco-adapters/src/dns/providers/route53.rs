@@ -1,6 +1,8 @@
 //! Amazon Route 53, with requests signed by Signature Version 4.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use aws_lc_rs::hmac;
@@ -15,11 +17,21 @@ use jaco_core::time::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::failure::{refused, unreadable_listing};
-use super::rest;
+use super::pacing::RequestLimit;
+use super::rest::ApiAccount;
 use crate::system::SystemClock;
 use crate::transport::xml::XmlElement;
 
 pub(super) const API: &str = "https://route53.amazonaws.com";
+
+/// Five requests a second, with a margin for those that the network delays.
+pub(super) const LIMIT: RequestLimit = RequestLimit {
+    burst: 1,
+    interval: Duration::from_millis(230),
+};
+/// Maximum number of records in a batch, and of the characters in their values.
+const BATCH_RECORDS: usize = 1_000;
+const BATCH_CHARACTERS: usize = 32_000;
 
 /// Route 53 is a global service, whose requests are signed for this region.
 const REGION: &str = "us-east-1";
@@ -33,6 +45,7 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
 
 pub(super) struct Route53 {
     pub(super) api: String,
+    pub(super) account: Arc<ApiAccount>,
     pub(super) hosted_zone_id: String,
     pub(super) access_key_id: String,
     pub(super) secret_access_key: Secret,
@@ -61,17 +74,18 @@ impl Route53 {
         body: String,
     ) -> Result<String, DnsProviderError> {
         let target = format!("/2013-04-01/hostedzone/{}/{resource}", self.hosted_zone_id);
-        let time = basic_format(SystemClock.now());
-        let request = Request::builder()
-            .method(&method)
-            .uri(format!("{}{target}", self.api))
-            .header(
-                AUTHORIZATION,
-                self.authorization("route53", &method, &target, &time, &body),
-            )
-            .header(CONTENT_TYPE, "application/xml")
-            .header("x-amz-date", time);
-        let (status, text) = rest::send(request, body).await?;
+        let request = || {
+            let time = basic_format(SystemClock.now());
+            let authorization = self.authorization("route53", &method, &target, &time, &body);
+
+            Request::builder()
+                .method(&method)
+                .uri(format!("{}{target}", self.api))
+                .header(AUTHORIZATION, authorization)
+                .header(CONTENT_TYPE, "application/xml")
+                .header("x-amz-date", time)
+        };
+        let (status, text) = self.account.send(request, &body, is_busy).await?;
         if status.is_success() {
             return Ok(text);
         }
@@ -146,17 +160,40 @@ impl DnsProvider for Route53 {
         }
     }
 
-    async fn replace(&self, change: &RecordSetChange) -> Result<(), DnsProviderError> {
-        // The batch is one transaction, which fails unless the deleted set matches exactly.
-        let steps = [("DELETE", &change.old), ("CREATE", &change.new)];
-        let changes: String = steps
-            .into_iter()
-            .filter(|(_, set)| !set.values.is_empty())
-            .map(|(action, set)| change_element(action, set))
-            .collect();
+    async fn apply(&self, names: &[Vec<RecordSetChange>]) -> Result<(), DnsProviderError> {
+        let (mut batch, mut records, mut characters) = (String::new(), 0, 0);
 
-        self.send_batch(&changes).await
+        // A batch is one transaction, which fails unless each deleted set matches exactly.
+        for RecordSetChange { old, new } in names.iter().flatten() {
+            let own_records = old.values.len() + new.values.len();
+            let values = old.values.iter().chain(&new.values);
+            let own_characters: usize = values.map(|value| new.quoted(value).len()).sum();
+
+            if records + own_records > BATCH_RECORDS
+                || characters + own_characters > BATCH_CHARACTERS
+            {
+                self.send_batch(&std::mem::take(&mut batch)).await?;
+                (records, characters) = (0, 0);
+            }
+            records += own_records;
+            characters += own_characters;
+
+            for (action, set) in [("DELETE", old), ("CREATE", new)] {
+                if !set.values.is_empty() {
+                    batch += &change_element(action, set);
+                }
+            }
+        }
+        self.send_batch(&batch).await
     }
+}
+
+/// Returns true for the errors that Route 53 wants repeated. They have the status 400.
+fn is_busy(text: &str) -> bool {
+    let root = XmlElement::parse(text);
+    let code = root.as_ref().and_then(|root| root.text_of("Code"));
+
+    matches!(code, Some("Throttling" | "PriorRequestNotComplete"))
 }
 
 fn change_element(action: &str, set: &RecordSet) -> String {

@@ -19,11 +19,12 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::cloudflare::Cloudflare;
+use super::cloudflare::{self, Cloudflare};
 use super::hetzner::Hetzner;
 use super::hook::DnsHook;
-use super::rest::JsonApi;
-use super::route53::{API, Route53, basic_format};
+use super::pacing::RequestLimit;
+use super::rest::{ApiAccount, JsonApi};
+use super::route53::{API, LIMIT, Route53, basic_format};
 
 const NAME: &str = "_acme-challenge.shop.example.com";
 
@@ -66,13 +67,21 @@ impl MockApi {
     }
 
     fn api(&self) -> JsonApi {
-        JsonApi::new(&self.url, "token".to_owned().into())
+        json_api(&self.url, cloudflare::LIMIT)
     }
 
     fn json(&self, request: usize) -> Value {
         let (authorization, body) = &self.seen.lock()[request];
         assert_eq!(authorization, "Bearer token");
         serde_json::from_str(body).unwrap()
+    }
+}
+
+pub(super) fn json_api(url: &str, limit: RequestLimit) -> JsonApi {
+    JsonApi {
+        url: url.to_owned(),
+        token: "token".to_owned().into(),
+        account: ApiAccount::new(limit),
     }
 }
 
@@ -121,7 +130,11 @@ async fn hetzner_waits_for_its_action() {
     let mock = MockApi::start(&[
         none,
         (&add, 201, r#"{"action":{"id":7,"status":"running"}}"#),
-        ("GET /actions/7", 200, done),
+        (
+            "GET /actions?id=7",
+            200,
+            r#"{"actions":[{"id":7,"status":"success"}]}"#,
+        ),
         (&remove, 201, done),
         (list, 200, r#"{"rrsets":[{"ttl":120}]}"#),
         (&add, 201, done),
@@ -142,15 +155,16 @@ async fn hetzner_waits_for_its_action() {
     // Existing records keep their TTL.
     provider.add(NAME, "v").await.unwrap();
     assert_eq!(mock.json(5), json!({"records": records}));
-    assert_eq!(failure(&provider).await, "add_records failed: locked");
+    assert_eq!(failure(&provider).await, "an action has failed: locked");
     assert_eq!(failure(&provider).await, "404 Not Found: zone not found");
     assert_eq!(failure(&provider).await, "502 Bad Gateway");
 }
 
 /// Returns a client with the example credentials from the documentation of AWS.
-fn route53(api: &str) -> Route53 {
+pub(super) fn route53(api: &str) -> Route53 {
     Route53 {
         api: api.to_owned(),
+        account: ApiAccount::new(LIMIT),
         hosted_zone_id: "Z1".to_owned(),
         access_key_id: "AKIDEXAMPLE".to_owned(),
         secret_access_key: "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".to_owned().into(),
@@ -229,8 +243,12 @@ async fn failed_hook_reports_its_last_line() {
 
 const APEX: &str = "example.com";
 
-fn addresses(ttl: u32, old: &[&str], new: &[&str]) -> RecordSetChange {
-    RecordSetChange::new(RecordSet::new(APEX, A, ttl, old), 60, new)
+fn addresses(ttl: u32, old: &[&str], new: &[&str]) -> [Vec<RecordSetChange>; 1] {
+    [vec![RecordSetChange::new(
+        RecordSet::new(APEX, A, ttl, old),
+        60,
+        new,
+    )]]
 }
 
 async fn listing(provider: &dyn DnsProvider) -> Option<Vec<RecordSet>> {
@@ -282,15 +300,16 @@ async fn cloudflare_lists_every_page() {
 
 #[tokio::test]
 async fn cloudflare_adds_before_it_deletes_and_keeps_the_proxy() {
-    let list = "GET /zones/z/dns_records?page=1&per_page=500&name.exact=example.com";
+    let list = "GET /zones/z/dns_records?page=1&per_page=500";
+    let batch = ("POST /zones/z/dns_records/batch", 200, "{}");
     let mock = MockApi::start(&[
         CLOUDFLARE_ZONE,
         (list, 200, &cloudflare_page(&["192.0.2.1"], true, 1)),
-        ("POST /zones/z/dns_records", 200, "{}"),
-        ("DELETE /zones/z/dns_records/192.0.2.1", 200, "{}"),
+        batch,
+        batch,
         CLOUDFLARE_ZONE,
         (list, 200, &cloudflare_page(&["192.0.2.2"], false, 1)),
-        ("PATCH /zones/z/dns_records/192.0.2.2", 200, "{}"),
+        batch,
         CLOUDFLARE_ZONE,
         (list, 200, &cloudflare_page(&["192.0.2.9"], false, 1)),
     ])
@@ -301,20 +320,24 @@ async fn cloudflare_adds_before_it_deletes_and_keeps_the_proxy() {
     };
 
     let moved = addresses(0, &["192.0.2.1"], &["192.0.2.2"]);
-    provider.replace(&moved).await.unwrap();
+    provider.apply(&moved).await.unwrap();
     assert_eq!(
-        mock.json(2),
+        mock.json(2)["posts"][0],
         json!({"type": "A", "name": APEX, "content": "192.0.2.2", "ttl": 1, "proxied": true})
     );
+    assert_eq!(mock.json(3), json!({"deletes": [{"id": "192.0.2.1"}]}));
 
     provider
-        .replace(&addresses(300, &["192.0.2.2"], &["192.0.2.2"]))
+        .apply(&addresses(300, &["192.0.2.2"], &["192.0.2.2"]))
         .await
         .unwrap();
-    assert_eq!(mock.json(6), json!({"type": "A", "name": APEX, "ttl": 60}));
+    assert_eq!(
+        mock.json(6),
+        json!({"patches": [{"id": "192.0.2.2", "ttl": 60}]})
+    );
     assert!(
         provider
-            .replace(&moved)
+            .apply(&moved)
             .await
             .unwrap_err()
             .0
@@ -371,7 +394,7 @@ async fn hetzner_lists_creates_replaces_and_deletes_sets() {
         addresses(3_600, &["192.0.2.1"], &["192.0.2.2"]),
         addresses(60, &["192.0.2.2"], &[]),
     ] {
-        provider.replace(&change).await.unwrap();
+        provider.apply(&change).await.unwrap();
     }
 
     let records = json!([{"value": "192.0.2.2"}]);
@@ -423,7 +446,7 @@ async fn route53_lists_pages_wildcards_and_aliases() {
 async fn route53_replaces_a_set_in_one_batch() {
     let mock = MockApi::start(&[("POST /2013-04-01/hostedzone/Z1/rrset/", 200, "")]).await;
     let change = addresses(300, &["192.0.2.1"], &["192.0.2.2", "192.0.2.3"]);
-    route53(&mock.url).replace(&change).await.unwrap();
+    route53(&mock.url).apply(&change).await.unwrap();
 
     // botocore 1.45.11 writes a body with this hash for a DELETE and a CREATE of these sets.
     let hash = "a8289d7d1f0cc3cb8f693c65bbc6f3471be8d906d18c43edee266e56bc26c491";
@@ -452,7 +475,7 @@ async fn hook_lists_and_sets_records() {
 
     let sets = hook(r#"[ "$*" = "set example.com. A 60 192.0.2.1 192.0.2.2" ]"#);
     assert_eq!(
-        sets.replace(&addresses(0, &[], &["192.0.2.1", "192.0.2.2"]))
+        sets.apply(&addresses(0, &[], &["192.0.2.1", "192.0.2.2"]))
             .await,
         Ok(())
     );

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use jaco_adapters::api::exposed::{ExposedApi, ExposedPages, OpenTunnels};
+use jaco_adapters::api::oidc::OidcClient;
 use jaco_cli::SharedConsole;
 use jaco_core::ports::ControlPlane;
 use jaco_daemon::Supervisor;
@@ -31,7 +32,11 @@ impl ExposedServer for LoopbackServer {
         let incoming = TcpIncoming::bind((Ipv4Addr::LOCALHOST, 0).into())?.with_nodelay(Some(true));
         let port = incoming.local_addr()?.port();
 
-        let console = ConsolePages(SharedConsole::new(Arc::clone(&control_plane), port));
+        let console = ConsolePages(SharedConsole::new(
+            Arc::clone(&control_plane),
+            Box::<OidcClient>::default(),
+            port,
+        ));
         let api = ExposedApi::new(control_plane, Box::new(console), secret);
         let api = Arc::new(api.with_tunnels(Arc::clone(&self.0)));
         let service = tower::service_fn(move |request| {

@@ -180,8 +180,10 @@ fn authority(config: &Config) -> anyhow::Result<AcmeAuthority> {
 }
 
 fn dns_providers(config: &Config) -> anyhow::Result<BTreeMap<Domain, Arc<dyn DnsProvider>>> {
+    let mut accounts = dns::ProviderAccounts::default();
     let providers = config.acme.zones.iter().map(|zone| {
-        let provider = dns::provider(zone).with_context(|| format!("read acme_dns {}", zone.name));
+        let provider = dns::provider(zone, &mut accounts)
+            .with_context(|| format!("read acme_dns {}", zone.name));
         Ok((zone.name.clone(), provider?))
     });
     providers.collect()

@@ -24,6 +24,11 @@ fn source_follows_git_and_keeps_rollbacks() {
 }
 
 #[test]
+fn forge_triggers_deploys_and_gets_their_status() {
+    Team::form(bed("forge", 1)).run("forge", "main");
+}
+
+#[test]
 fn source_builds_holds_and_lists_its_commits() {
     Team::form(builder("pushed", 2).engine("28").build().unwrap()).run("pushed", "main");
 }

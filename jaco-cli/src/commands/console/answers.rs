@@ -63,7 +63,10 @@ async fn read(client: &Client, what: &[&str]) -> Result<Value, Failure> {
         ["sources"] => sorted(&poll(|| client.sources(named(""))).await?),
         ["commits", deployment] => sorted(&poll(|| client.commits(named(deployment))).await?),
         ["output", deployment, commit] => {
-            let request = actions::commit_request(deployment, commit);
+            let request = messages::CommitRequest {
+                deployment: deployment.to_owned(),
+                commit: commit.to_owned(),
+            };
             sorted(&poll(|| client.build_output(request.clone())).await?)
         }
         ["audit", since] => {

@@ -3,14 +3,17 @@
 
 mod actions;
 mod answers;
+mod cookies;
 mod gate;
 mod logs;
 mod page;
 mod shared;
+pub(super) mod sign_in;
 mod terminal;
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,13 +32,13 @@ use jaco_core::ports::Ids;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 
 use crate::clock::now;
 use crate::connection::{self, client, with_retries};
 use crate::{Context, Failure};
 use gate::ConsoleGate;
 use page::PageBody;
-use terminal::Terminals;
 
 pub use shared::SharedConsole;
 
@@ -43,6 +46,8 @@ pub use shared::SharedConsole;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay after `accept` fails, which usually means that file descriptors ran out.
 const ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
+/// Maximum time for ending the open shells when the console exits.
+const SHELLS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval and the range of the console's own samples of usage.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 const SAMPLED_RANGE: Duration = Duration::from_secs(3_600);
@@ -52,7 +57,8 @@ struct Console {
     client: Client,
     gate: ConsoleGate,
     usage: Mutex<UsageHistory>,
-    terminals: Terminals,
+    /// Ends the shells. Each has a receiver until it has ended.
+    shells: watch::Sender<()>,
 }
 
 pub(crate) async fn run(context: &Context, port: Option<u16>) -> Result<(), Failure> {
@@ -75,7 +81,7 @@ pub(crate) async fn run(context: &Context, port: Option<u16>) -> Result<(), Fail
         client,
         gate: ConsoleGate::new(address.port(), &secret),
         usage: Mutex::new(UsageHistory::new(SAMPLED_RANGE, SAMPLE_INTERVAL)),
-        terminals: Terminals::default(),
+        shells: watch::Sender::new(()),
     });
 
     let document = json!({ "url": url, "name": own.name });
@@ -88,12 +94,20 @@ pub(crate) async fn run(context: &Context, port: Option<u16>) -> Result<(), Fail
     );
 
     tokio::spawn(record(Arc::clone(&console)));
+    let mut interrupt = pin!(tokio::signal::ctrl_c());
     loop {
-        match listener.accept().await {
-            Ok((stream, _)) => drop(tokio::spawn(serve(Arc::clone(&console), stream))),
-            Err(_) => tokio::time::sleep(ACCEPT_RETRY_AFTER).await,
+        tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok((stream, _)) => drop(tokio::spawn(serve(Arc::clone(&console), stream))),
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY_AFTER).await,
+            },
+            _ = &mut interrupt => break,
         }
     }
+
+    console.shells.send_replace(());
+    let _ = tokio::time::timeout(SHELLS_TIMEOUT, console.shells.closed()).await;
+    Ok(())
 }
 
 /// Samples usage even while no page is open, in case the nodes keep no history.
@@ -115,9 +129,16 @@ async fn record(console: Arc<Console>) {
 
 async fn sample(client: &Client) -> Result<StoredUsage, Failure> {
     let top = connection::poll(|| client.top(messages::ReadRequest::default())).await?;
-    let status = connection::poll(|| client.status(messages::StatusRequest::default())).await?;
+    let report = connection::poll(|| client.report(messages::StatusRequest::default())).await?;
+    if report.stale {
+        return Err(Failure::Unreachable("the node has no leader".to_owned()));
+    }
 
-    let owners = status.replicas.iter().map(|row| (&row.id, &row.deployment));
+    let owners = report
+        .status
+        .replicas
+        .iter()
+        .map(|row| (&row.id, &row.deployment));
     Ok(StoredUsage::of(&top, now()).with_deployments(&top, owners))
 }
 
@@ -131,6 +152,7 @@ async fn serve(console: Arc<Console>, stream: TcpStream) {
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
         .serve_connection(TokioIo::new(stream), answer)
+        .with_upgrades()
         .await;
     if let Err(error) = served {
         tracing::debug!(%error, "browser connection closed");
@@ -155,12 +177,9 @@ impl Console {
                 page::document(Ok(json!({"shared": false, "signed_in": true})))
             }
             (&Method::GET, ["api", "usage"]) => page::document(Ok(json!(*self.usage.lock()))),
-            (&Method::POST, ["api", "terminal", id, replica]) => {
-                let opened = self.terminals.open(&self.client, id, replica).await;
-                opened.unwrap_or_else(|failure| page::document(Err(failure)))
-            }
-            (&Method::POST, ["api", "terminal", id]) => {
-                page::document(self.terminals.send(id, body).await)
+            (&Method::GET, ["api", "terminal", replica]) => {
+                let replica = (*replica).to_owned();
+                terminal::open(&self.client, head, replica, self.shells.subscribe())
             }
             _ => answers::answer(&self.client, &head, &parts, body).await,
         }

@@ -1,30 +1,33 @@
 //! The console that the daemons serve on the domain of `jaco api expose --console`.
 //!
-//! Previews on sibling domains count as the same site. So the cookie has the prefix `__Host-`,
-//! which keeps them from setting it, and every change must carry this domain's `Origin`.
+//! Previews on sibling domains count as the same site. So every change must carry this domain's
+//! `Origin`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::header::{COOKIE, HOST, HeaderValue, LOCATION, ORIGIN, SET_COOKIE};
+use hyper::header::{HOST, HeaderValue, ORIGIN};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
 use jaco_client::Client;
 use jaco_client::system::SystemIds;
 use jaco_core::access::console_logins::SESSION_TTL;
+use jaco_core::access::oidc::START_PATH;
 use jaco_core::cluster::exposure::SingleSignOn;
 use jaco_core::cluster::queries::exposure::SIGN_ON_PATH;
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::ports::ControlPlane;
+use jaco_core::ports::identity_provider::ProviderClient;
 use jaco_core::use_cases::exposure::{log_out, open_link, session_token, sign_on};
 use serde_json::json;
 
 use super::answers;
+use super::cookies::{self, SESSION_COOKIE};
 use super::page::{self, BrowserBody, PageBody};
+use super::sign_in::SignInPages;
 use crate::Failure;
 use crate::clock::now;
 
-const COOKIE_PREFIX: &str = "__Host-jaco=";
 /// Maximum size of a login, which an unauthenticated client sends.
 const MAX_LOGIN: usize = 128;
 
@@ -33,12 +36,18 @@ pub struct SharedConsole {
     control_plane: Arc<dyn ControlPlane>,
     /// Each call passes the API's gate with the token of its session.
     client: Client,
+    provider: Box<dyn ProviderClient>,
 }
 
 impl SharedConsole {
     /// Creates a console that calls the API on a port of loopback.
-    pub fn new(control_plane: Arc<dyn ControlPlane>, api_port: u16) -> Self {
+    pub fn new(
+        control_plane: Arc<dyn ControlPlane>,
+        provider: Box<dyn ProviderClient>,
+        api_port: u16,
+    ) -> Self {
         Self {
+            provider,
             control_plane,
             client: Client::loopback(api_port),
         }
@@ -87,9 +96,16 @@ impl SharedConsole {
         }
 
         let parts: Vec<&str> = head.uri.path().split('/').skip(1).collect();
-        let token = || session_token(plane, cookie(head), now());
+        let token = || session_token(plane, cookies::get(head, SESSION_COOKIE), now());
         Ok(match (&head.method, &parts[..]) {
             (&Method::GET | &Method::HEAD, [file]) => page::file(file),
+            (_, ["oidc", _]) => {
+                let pages = SignInPages {
+                    plane,
+                    provider: &*self.provider,
+                };
+                pages.answer(head, body).await
+            }
             (&Method::GET, ["api", "session"]) => {
                 let is_signed_in = match token().await {
                     Err(error) if error.code != ErrorCode::TokenInvalid => return Err(error.into()),
@@ -100,6 +116,7 @@ impl SharedConsole {
                         .login_url
                         .unwrap_or_else(|| SIGN_ON_PATH.to_owned())
                 });
+                let sign_on = sign_on.or(exposure.provider.map(|_| START_PATH.to_owned()));
                 page::document(Ok(json!({
                     "shared": true,
                     "signed_in": is_signed_in,
@@ -115,7 +132,7 @@ impl SharedConsole {
             }
             (&Method::POST, ["api", "logout"]) => {
                 token().await?;
-                log_out(plane, cookie(head)).await?;
+                log_out(plane, cookies::get(head, SESSION_COOKIE)).await?;
                 with_cookie("", Duration::ZERO)?
             }
             _ => {
@@ -140,12 +157,7 @@ impl SharedConsole {
         let groups = header(&settings.groups_header);
         let cookie = sign_on(&*self.control_plane, &SystemIds, settings, person, &groups).await?;
 
-        let mut response = with_cookie(&cookie, SESSION_TTL)?;
-        *response.status_mut() = StatusCode::SEE_OTHER;
-        response
-            .headers_mut()
-            .insert(LOCATION, HeaderValue::from_static("/"));
-        Ok(response)
+        cookies::set(page::redirect("/")?, SESSION_COOKIE, &cookie, SESSION_TTL)
     }
 }
 
@@ -167,29 +179,6 @@ fn has_own_origin(head: &Parts) -> bool {
     host.is_some() && origin.as_bytes().strip_prefix(b"https://") == host
 }
 
-/// Reads bytes, since a sibling domain can add cookies that are not ASCII.
-fn cookie(head: &Parts) -> &str {
-    head.headers
-        .get_all(COOKIE)
-        .iter()
-        .flat_map(|header| header.as_bytes().split(|byte| *byte == b';'))
-        .find_map(|pair| {
-            str::from_utf8(pair.trim_ascii())
-                .ok()?
-                .strip_prefix(COOKIE_PREFIX)
-        })
-        .unwrap_or_default()
-}
-
 fn with_cookie(value: &str, ttl: Duration) -> Result<Response<PageBody>, Error> {
-    let seconds = ttl.as_secs();
-    let cookie = format!(
-        "{COOKIE_PREFIX}{value}; Max-Age={seconds}; Path=/; Secure; HttpOnly; SameSite=Lax"
-    );
-
-    let mut response = page::document(Ok(json!({})));
-    response
-        .headers_mut()
-        .insert(SET_COOKIE, cookie.parse().map_err(Error::internal)?);
-    Ok(response)
+    cookies::set(page::document(Ok(json!({}))), SESSION_COOKIE, value, ttl)
 }

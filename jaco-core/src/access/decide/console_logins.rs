@@ -111,6 +111,14 @@ pub(crate) fn log_in(
     let invalid = || Error::new(ErrorCode::TokenInvalid, "this login is no longer valid");
     end_invalid(state);
 
+    let provider = state.exposure.iter().find_map(|own| own.provider.as_ref());
+    let lifetime = match (&proof, provider) {
+        (LoginProof::SignOn { .. }, Some(provider)) => {
+            Duration::from_secs(provider.session_seconds)
+        }
+        _ => SESSION_TTL,
+    };
+
     let mut login = match proof {
         LoginProof::Link(hash) => {
             let link = state.logins.remove(&hash);
@@ -118,6 +126,13 @@ pub(crate) fn log_in(
                 .ok_or_else(invalid)?
         }
         LoginProof::SignOn { person, token } => {
+            // An admin may have changed the settings while the person was at the provider.
+            let mut grants = state.exposure.iter().flat_map(|own| own.grants());
+            if !grants.any(|(_, granted)| *granted == token) {
+                return Err(invalid());
+            }
+            drop(grants);
+
             let Some((_, active)) = state.active_token(&token) else {
                 let message = format!(
                     "the token \"{token}\" of your group has expired or was revoked; an admin can \
@@ -131,7 +146,7 @@ pub(crate) fn log_in(
     };
     end_oldest_of(state, &login.identity);
 
-    login.expires_at = expiry(state, login.issuer.as_deref(), SESSION_TTL);
+    login.expires_at = expiry(state, login.issuer.as_deref(), lifetime);
     let token = OperatorToken {
         identity: login.identity.clone(),
         rights: login.rights.clone(),

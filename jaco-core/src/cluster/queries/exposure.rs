@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::cidr::Block;
-use crate::cluster::exposure::{ApiExposure, SingleSignOn};
+use crate::cluster::exposure::{ApiExposure, IdentityProvider, SingleSignOn};
 use crate::cluster::state::ClusterState;
 use crate::error::Error;
 use crate::id::{DeploymentName, Domain, Identity, ServiceName, is_dns_label, is_domain};
@@ -15,6 +15,8 @@ use crate::web_url::WebUrl;
 
 /// The path whose requests the login server must approve.
 pub const SIGN_ON_PATH: &str = "/sso";
+/// Maximum lifetime of a session from a provider.
+pub const MAX_SESSION: Duration = Duration::from_secs(7 * 86_400);
 const MAX_ENTRIES: usize = 1_000;
 const MAX_URL: usize = 512;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -22,6 +24,19 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(86_400);
 
 impl ApiExposure {
+    /// Returns the groups and addresses that can sign in, with their tokens.
+    pub(crate) fn grants(&self) -> impl Iterator<Item = &(String, Identity)> {
+        let of_provider = self
+            .provider
+            .iter()
+            .flat_map(|own| own.people.iter().chain(&own.groups));
+
+        self.sign_on
+            .iter()
+            .flat_map(|own| &own.groups)
+            .chain(of_provider)
+    }
+
     /// Checks the settings, and returns the deployment with their routes.
     pub(crate) fn deployment(&self, state: &ClusterState) -> Result<DeploymentSpec, Error> {
         let allow: Vec<Block> = self
@@ -39,11 +54,18 @@ impl ApiExposure {
                 "--allow takes up to 1000 addresses or networks, such as 192.0.2.0/24",
             ),
             (
-                self.console || self.sign_on.is_none(),
-                "--sso needs --console",
+                self.console || self.sign_on.is_none() && self.provider.is_none(),
+                "--sso and --oidc need --console",
+            ),
+            (
+                self.sign_on.is_none() || self.provider.is_none(),
+                "choose either --sso or --oidc",
             ),
         ];
         Error::unless_all_hold("exposure", &rules)?;
+        self.provider
+            .iter()
+            .try_for_each(|provider| provider.check(state))?;
 
         let mut routes = vec![RouteSpec {
             domain: Domain::new(&self.domain),
@@ -79,6 +101,58 @@ impl ApiExposure {
             default_policy: VolumePolicy::default(),
             previews: None,
         })
+    }
+}
+
+impl IdentityProvider {
+    /// Returns true if no network can read or change a request to this address of the provider.
+    pub fn is_protected(&self, url: &str) -> bool {
+        let is_loopback = |url: &str| {
+            let uri = url.parse::<http::Uri>().unwrap_or_default();
+            uri.scheme_str() == Some("http") && uri.host() == Some("127.0.0.1")
+        };
+
+        url.len() <= MAX_URL
+            && url.bytes().all(|byte| byte.is_ascii_graphic())
+            && (url.starts_with("https://") || is_loopback(url) && is_loopback(&self.issuer))
+    }
+
+    pub(crate) fn check(&self, state: &ClusterState) -> Result<(), Error> {
+        let mut grants = self.people.iter().chain(&self.groups);
+        let is_address = |text: &str| {
+            text.split_once('@')
+                .is_some_and(|(_, host)| is_domain(host))
+        };
+
+        let rules = [
+            (
+                self.is_protected(&self.issuer) && !self.issuer.contains(['?', '#']),
+                "--oidc must be the provider's issuer, such as https://accounts.google.com",
+            ),
+            (
+                (1..=MAX_URL).contains(&self.client_id.len())
+                    && (1..=MAX_URL).contains(&self.groups_claim.len()),
+                "--client-id and --groups-claim must have 1 to 512 characters",
+            ),
+            (
+                (60..=MAX_SESSION.as_secs()).contains(&self.session_seconds),
+                "--session must be between 1m and 168h",
+            ),
+            (
+                (1..=MAX_ENTRIES).contains(&grants.clone().count())
+                    && grants.all(|(_, token)| state.active_token(token).is_some()),
+                "pass --group or --person, each with an active token; see `jaco token list`",
+            ),
+            (
+                self.people.iter().all(|(address, _)| is_address(address)),
+                "--person takes an address such as ada@example.com, or *@example.com",
+            ),
+            (
+                self.groups.iter().all(|(group, _)| group != "*"),
+                "--group * would admit every account of the provider; use --person *@example.com",
+            ),
+        ];
+        Error::unless_all_hold("oidc", &rules)
     }
 }
 

@@ -35,6 +35,7 @@ pub(crate) mod retention;
 pub(crate) mod running_migrations;
 mod secret_values;
 pub(crate) mod service_names;
+mod shown_state;
 pub mod sources;
 pub(crate) mod stranded;
 pub mod succession;

@@ -9,6 +9,8 @@ use crate::id::NodeName;
 /// The nodes on which a port number is open, with each protocol that it is published for.
 pub(crate) struct PortReach {
     pub(crate) is_host_mode: bool,
+    /// True unless the port uses the PROXY protocol.
+    pub(crate) hides_ipv6_clients: bool,
     pub(crate) nodes: BTreeSet<NodeName>,
 }
 
@@ -28,6 +30,7 @@ impl PortReach {
                     let reach = ports
                         .entry(port.host)
                         .or_insert_with(|| Self::on_every_node(state, port.host));
+                    reach.hides_ipv6_clients |= !port.proxy_protocol;
 
                     if host_ports.contains(&(port.host, port.protocol)) {
                         reach.is_host_mode = true;
@@ -56,6 +59,7 @@ impl PortReach {
 
         Self {
             is_host_mode: false,
+            hides_ipv6_clients: false,
             nodes: open.map(|node| node.name.clone()).collect(),
         }
     }

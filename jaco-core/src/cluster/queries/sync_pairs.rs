@@ -76,6 +76,25 @@ impl Deployment {
         volumes.find_map(|volume| self.sync_pairs.get_key_value(volume))
     }
 
+    /// Returns true if each start of a replica needs a new container, whose script gets the current
+    /// facts of its pair.
+    pub(crate) fn is_paired(&self, replica: &Replica) -> bool {
+        replica.began_as_standby
+            || self
+                .pair_of(replica)
+                .is_some_and(|(_, pair)| pair.reached.is_some())
+    }
+
+    /// Returns the reason if the standby of a service has rejected the settings of its update.
+    pub(crate) fn rejected_update(&self, service: &ServiceName) -> Option<&str> {
+        self.replicas_of(service).find_map(|replica| {
+            let (_, pair) = self.pair_of(replica)?;
+            pair.update.filter(|request| request.is_rejected)?;
+
+            Some(pair.failure.as_ref()?.reason.as_str())
+        })
+    }
+
     /// Returns the primary of a pair's attempt, while that is the same container.
     pub fn primary_of(&self, pair: &SyncPair) -> Option<&Arc<Replica>> {
         let known = pair.primary.as_ref()?;

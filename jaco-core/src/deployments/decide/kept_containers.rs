@@ -87,7 +87,7 @@ fn is_needed(deployment: &Deployment, replica: &Replica) -> bool {
         return false;
     };
     if deployment.deleting
-        || replica.began_as_standby
+        || deployment.is_paired(replica)
         || service.kind != ServiceKind::Service
         || service.spec_hash != replica.spec_hash
     {

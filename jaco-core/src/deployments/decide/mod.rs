@@ -6,6 +6,7 @@ pub(crate) mod deleted;
 pub mod deploy;
 pub(crate) mod failed_runs;
 pub(crate) mod files;
+pub(crate) mod forges;
 pub(crate) mod image_updates;
 mod kept_containers;
 pub(crate) mod locks;

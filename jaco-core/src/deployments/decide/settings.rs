@@ -27,7 +27,7 @@ pub(crate) fn expose(
     check_groups(exposure)?;
 
     if state.exposure.as_ref() != Some(exposure) {
-        let value = json!(exposure);
+        let value = json!(exposure.without_secret());
         console_logins::end_where(state, |_| true);
         record(
             state,
@@ -82,7 +82,7 @@ fn check_allow_is_kept(state: &ClusterState, new: &ApiExposure) -> Result<(), Er
 
 /// Rejects a group whose rights would come from a session or a git source.
 fn check_groups(exposure: &ApiExposure) -> Result<(), Error> {
-    let mut groups = exposure.sign_on.iter().flat_map(|sign_on| &sign_on.groups);
+    let mut groups = exposure.grants();
     if groups.all(|(_, token)| token.kind() == IdentityKind::Direct) {
         return Ok(());
     }

@@ -69,7 +69,13 @@ pub(crate) fn add(
         at: state.clock,
         by: by.clone(),
     });
+    // Another repository must not get the statuses of this one.
+    let existing = existing.unwrap_or_default();
     let record = SourceRecord {
+        forge: existing
+            .forge
+            .clone()
+            .filter(|_| existing.source.url == source.url),
         source,
         credential,
         step: state.index,
@@ -77,7 +83,7 @@ pub(crate) fn add(
         is_skipped: false,
         commit: None,
         failure: None,
-        ..existing.unwrap_or_default()
+        ..existing
     };
     state.sources.insert(name.clone(), record);
     Ok(Outcome::Done)
@@ -129,12 +135,16 @@ pub(crate) fn steer(
 /// Pauses the source of a deleted deployment, which the next commit would create again.
 pub(crate) fn after_delete(state: &mut ClusterState, name: &DeploymentName) {
     if let Some(SourceRecord {
-        source, credential, ..
+        source,
+        credential,
+        forge,
+        ..
     }) = state.sources.get(name).cloned()
     {
         let record = SourceRecord {
             source,
             credential,
+            forge,
             step: state.index,
             is_paused: true,
             ..SourceRecord::default()

@@ -7,7 +7,7 @@ use crate::access::decide::events::record;
 use crate::access::entry::EntryCaller;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Outcome};
-use crate::cluster::deployment::{Cause, Deployment, Phase, ReplicaState};
+use crate::cluster::deployment::{Cause, CauseKind, Deployment, Phase, ReplicaState};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
 use crate::cluster::update_action::UpdateAction;
@@ -134,7 +134,10 @@ fn abort(state: &mut ClusterState, by: &Identity, deployment: &Deployment) -> Re
     open.sort();
     for (_, service, started_at) in open {
         if state.deployment(name)?.current == deployment.current {
-            let cause = Cause::plain(&reason);
+            let cause = Cause {
+                kind: Some(CauseKind::Aborted),
+                ..Cause::plain(&reason)
+            };
             reverts::run(
                 state,
                 name,

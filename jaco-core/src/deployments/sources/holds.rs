@@ -25,13 +25,15 @@ pub(crate) fn of_earlier_commit(
     commit: &str,
     spec: &DeploymentSpec,
 ) -> Vec<String> {
-    let has_successor = running
-        .revisions
-        .values()
-        .filter_map(|revision| revision.bundle.facts.commit.clone())
-        .skip_while(|applied| applied.id != commit)
-        .last()
-        .is_some_and(|latest| latest.id != commit);
+    // The return from a failed commit is a later revision, but has earlier files.
+    let newest_files = |is_own: bool| {
+        let revisions = running.revisions.values().filter(|revision| {
+            let applied = revision.bundle.facts.commit.as_ref();
+            applied.is_some_and(|applied| (applied.id == commit) == is_own)
+        });
+        revisions.map(|revision| revision.release.files).max()
+    };
+    let has_successor = newest_files(true).is_some_and(|own| Some(own) < newest_files(false));
 
     spec.services
         .iter()

@@ -7,6 +7,7 @@
 pub(crate) mod builds;
 mod commit;
 mod files;
+pub mod forge;
 pub(crate) mod holds;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +46,8 @@ pub struct PollTimes {
 struct PollStart {
     at: Timestamp,
     step: u64,
+    /// The last webhook before the poll.
+    pushed: Option<u64>,
     /// The last poll that was to try a failed commit again.
     retried_at: Timestamp,
     /// The hash of the deployment's variables. A commit may be valid with new ones.
@@ -96,6 +99,7 @@ impl PollTimes {
         let mut start = PollStart {
             at: now,
             step: poll.record.step,
+            pushed: record.forge.as_ref().map(|forge| forge.pushed),
             retried_at: now,
             variables: state.variables.get(name).map(|blob| blob.hash.clone()),
             registries: state.registries.clone(),
@@ -129,7 +133,8 @@ impl PollTimes {
         let is_time = self.began.get(name).is_none_or(|start| {
             let has_changed = start.step != record.step && record.failure.is_none();
             let is_released = start.is_on_hold && record.hold(state, name).is_none();
-            has_changed || is_released || now.since(start.at) >= record.source.every
+            let is_pushed = start.pushed != record.forge.as_ref().map(|forge| forge.pushed);
+            has_changed || is_released || is_pushed || now.since(start.at) >= record.source.every
         });
 
         is_time && (record.is_forced || !record.is_paused)

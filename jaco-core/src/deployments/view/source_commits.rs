@@ -215,7 +215,9 @@ fn row(commit: &LoggedCommit, source: &GitSource, judged: StateWithReason) -> Co
         reason,
         registry: None,
         revision: None,
-        url: page_of(source, &commit.id),
+        url: source
+            .web_url()
+            .map(|url| format!("{url}/commit/{}", commit.id)),
         changes: Vec::new(),
         warnings: Vec::new(),
         has_output: commit.builds > 0,
@@ -238,14 +240,4 @@ fn row(commit: &LoggedCommit, source: &GitSource, judged: StateWithReason) -> Co
         _ => {}
     }
     row
-}
-
-fn page_of(source: &GitSource, id: &str) -> Option<String> {
-    let location = match source.url.strip_prefix("git@") {
-        Some(rest) if !rest.contains(":/") => rest.replacen(':', "/", 1),
-        _ => source.url.strip_prefix("https://")?.to_owned(),
-    };
-    let repository = location.trim_end_matches('/').trim_end_matches(".git");
-
-    Some(format!("https://{repository}/commit/{id}"))
 }

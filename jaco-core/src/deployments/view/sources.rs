@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::source_commits::{self, CommitRow, CommitState};
 use crate::cluster::ClusterState;
+use crate::cluster::forge::ForgeKind;
 use crate::cluster::sources::{SourceFailure, SourceRecord};
 use crate::id::{DeploymentName, NodeName};
 use crate::notice::Notice;
@@ -44,6 +45,9 @@ pub struct SourceRow {
     /// The node that builds the commits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build_on: Option<NodeName>,
+    /// The forge that `jaco source connect` has set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forge: Option<ForgeKind>,
 }
 
 /// The relation of a deployment to its branch. `change` has the progress of its rollout.
@@ -104,6 +108,7 @@ fn row(state: &ClusterState, deployment: DeploymentName, record: SourceRecord) -
         revision: record.applied.map(|(_, revision)| revision),
         notices: record.notices.into_iter().map(Notice::Rendered).collect(),
         head,
+        forge: record.forge.map(|link| link.settings.kind),
         build_on: record.source.builder.map(|builder| builder.node),
     };
 

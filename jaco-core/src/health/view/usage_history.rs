@@ -15,6 +15,7 @@ use super::cluster::Usage;
 use super::top::Top;
 use crate::access::Rights;
 use crate::cluster::engine::Disk;
+use crate::cluster::node::NodeStatus;
 use crate::cluster::{ClusterState, Command};
 use crate::id::{DeploymentName, NodeName, ReplicaId};
 use crate::time::Timestamp;
@@ -115,7 +116,7 @@ impl StoredUsage {
                 .checked_div(usage.capacity)
         };
         let nodes = top.nodes.iter().filter_map(|node| {
-            let cpu = share(node.cpu)?;
+            let cpu = share(node.cpu).filter(|_| node.status != NodeStatus::Unreachable)?;
             let memory = share(node.memory)?;
             Some((node.hostname.clone(), UsageShares { cpu, memory }))
         });

@@ -29,6 +29,8 @@ struct ZoneMemory {
     damper: NodeDamper,
     unrouted_since: BTreeMap<Domain, Timestamp>,
     goal: Option<ZoneGoal>,
+    /// True if the goal has changed during the attempt in progress.
+    is_overtaken: bool,
     /// The number of attempts at `goal`, and the time at which the last one ended.
     attempts: u32,
     attempted_at: Timestamp,
@@ -63,13 +65,20 @@ impl ZoneFollower {
             let memory = self.0.entry(zone.name.clone()).or_default();
             let goal = memory.goal(state, zone, zone.wanted_names(state, &zones), now);
 
-            if busy.contains(&zone.name) {
+            let is_busy = busy.contains(&zone.name);
+            memory.is_overtaken = is_busy && memory.goal.as_ref() != Some(&goal);
+            if is_busy {
                 memory.attempted_at = now;
             } else if memory.begin(&goal, &zone.status, now) {
                 due.push(goal);
             }
         }
         due
+    }
+
+    /// Returns true if the attempt at a zone should end, since it would write outdated addresses.
+    pub fn is_overtaken(&self, zone: &Domain) -> bool {
+        self.0.get(zone).is_none_or(|memory| memory.is_overtaken)
     }
 }
 
@@ -99,11 +108,15 @@ impl ZoneMemory {
             }
         }
 
-        let addresses = self.damper.addresses(state, zone, now);
+        let steady = self.damper.addresses(state, zone, now);
+        let addresses = served(state, zone, 443, &steady);
         let by_port = zone
             .ports
             .iter()
-            .map(|(name, port)| (name.clone(), port_addresses(state, zone, *port, &addresses)))
+            .map(|(name, port)| {
+                let open = port_addresses(state, zone, *port, &steady);
+                (name.clone(), served(state, zone, *port, &open))
+            })
             .collect();
 
         ZoneGoal {
@@ -158,6 +171,36 @@ fn port_addresses(
     } else {
         &open & steady
     }
+}
+
+/// Returns the addresses whose family a port serves.
+///
+/// Over IPv6, all clients of a published port share one source address, which defeats bans and the
+/// checks of mail servers. Such a port therefore has IPv6 only if there is nothing else, or if it
+/// uses the PROXY protocol.
+fn served(
+    state: &ClusterState,
+    zone: &ManagedZone,
+    port: u16,
+    addresses: &BTreeSet<IpAddr>,
+) -> BTreeSet<IpAddr> {
+    let mut served = addresses.clone();
+
+    match PortReach::all(state).get(&port) {
+        Some(reach) if reach.hides_ipv6_clients && addresses.iter().any(IpAddr::is_ipv4) => {
+            served.retain(IpAddr::is_ipv4);
+        }
+        Some(_) => {}
+        None => {
+            for node in state.nodes.values() {
+                if node.report.as_ref().is_some_and(|own| own.is_web_ipv4_only) {
+                    let own = zone.addresses_of(state, node);
+                    served.retain(|address| address.is_ipv4() || !own.contains(address));
+                }
+            }
+        }
+    }
+    served
 }
 
 fn is_active(state: &ClusterState, zone: &ManagedZone) -> bool {

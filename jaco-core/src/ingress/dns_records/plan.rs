@@ -18,6 +18,9 @@ const MARK_PREFIX: &str = "jaco-owner=";
 /// The time after which a request to the provider no longer takes effect.
 const IN_FLIGHT_FOR: Duration = Duration::from_secs(5 * 60);
 
+/// Maximum number of names in one call of the provider. A newer goal waits for one such call.
+const BATCH_NAMES: usize = 100;
+
 /// The changes that bring a zone to its goal.
 #[derive(Debug)]
 pub struct ZonePlan<'a> {
@@ -109,6 +112,18 @@ impl<'a> ZonePlan<'a> {
             }
         }
         Some(plan)
+    }
+
+    /// Returns the names in the groups that the provider gets together. A provider may refuse a
+    /// complete group for one name, so a name that has failed comes alone, and last.
+    pub fn batches(&self) -> Vec<Vec<&Domain>> {
+        let (failed, others): (Vec<_>, Vec<_>) = self.changes.keys().partition(|name| {
+            let known = self.known.names.get(*name);
+            known.is_some_and(|status| status.state == DnsNameState::Failed)
+        });
+
+        let groups = others.chunks(BATCH_NAMES).chain(failed.chunks(1));
+        groups.map(<[_]>::to_vec).collect()
     }
 
     /// Returns the command that must be committed before the first change.

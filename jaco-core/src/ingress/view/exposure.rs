@@ -24,6 +24,6 @@ pub struct ConsoleLink {
 /// Returns the settings of the exposed API.
 pub fn status(state: &ClusterState) -> ExposureStatus {
     ExposureStatus {
-        exposure: state.exposure.clone(),
+        exposure: state.exposure.as_ref().map(ApiExposure::without_secret),
     }
 }

@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 
 use super::DesiredReplica;
 use crate::cluster::engine::ImageDefaults;
-use crate::cluster::sync_pair::StandbyData;
+use crate::cluster::sync_pair::{LogPosition, StandbyData};
 use crate::manifest::extras::ConversionStep;
 use crate::manifest::postgres::{OLD_POSTGRES_DATA, is_postgres_command};
 use crate::manifest::spec::{ContainerSpec, ServiceKind};
@@ -101,6 +101,11 @@ pub fn arguments(
         arguments.extend(["-c", "wal_log_hints=on"].map(str::to_owned));
     }
     Some(arguments)
+}
+
+/// Returns the position that the data of a server must have reached.
+pub fn required_position(wanted: &DesiredReplica) -> Option<LogPosition> {
+    wanted.deployment.pair_of(&wanted.replica)?.1.reached
 }
 
 /// Returns the address at which a standby reaches its primary.

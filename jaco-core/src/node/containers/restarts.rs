@@ -44,7 +44,7 @@ pub fn is_reusable(wanted: &DesiredReplica, container: &ObservedContainer) -> bo
 
     replica.phase == Phase::Active
         && !replica.service.is_one_off()
-        && !replica.began_as_standby
+        && !wanted.deployment.is_paired(replica)
         && !replica.has_completed()
         && !replica.has_ended()
         && container.spec_hash == replica.spec_hash.as_str()

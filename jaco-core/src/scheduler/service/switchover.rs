@@ -15,7 +15,7 @@ pub(super) fn replaces(replica: &Replica, plan: &mut DeploymentPlan<'_, '_>) -> 
     }
 
     match pair.update {
-        Some(request) => !request.has_failed,
+        Some(request) => !request.has_failed || request.is_rejected,
         None if pair.is_warm(plan.state) => {
             plan.steps.push(Step::SwitchOver {
                 deployment: deployment.name.clone(),

@@ -148,6 +148,9 @@ pub struct DeploymentCondition {
     /// The time at which a change last made progress, if this condition holds it up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
+    /// True for a rollback that a person's abort has caused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_aborted: bool,
     /// The topic and the text under which `jaco doctor` and notifications report it.
     #[serde(skip)]
     pub(crate) incident: Option<(Topic, String)>,
@@ -318,6 +321,7 @@ impl DeploymentCondition {
             message: message.into(),
             advice: None,
             since: None,
+            is_aborted: false,
             incident: None,
         }
     }

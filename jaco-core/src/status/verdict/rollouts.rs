@@ -2,7 +2,7 @@
 
 use super::model::{ConditionKind, DeploymentCondition, Severity};
 use crate::cluster::commit_log::{CommitLog, CommitStage};
-use crate::cluster::deployment::{Deployment, RevisionCause};
+use crate::cluster::deployment::{CauseKind, Deployment, RevisionCause};
 use crate::cluster::incidents::{ProblemKind, Topic};
 use crate::cluster::rollout::RolloutStatus;
 use crate::cluster::state::ClusterState;
@@ -41,6 +41,7 @@ pub(super) fn failures(state: &ClusterState, deployment: &Deployment) -> Vec<Dep
             }
         };
 
+        condition.is_aborted = cause.kind == Some(CauseKind::Aborted);
         if condition.kind == ConditionKind::RolledBack && is_accepted(state, deployment) {
             condition.severity = Severity::Note;
         } else if conditions.iter().all(|known| known.incident.is_none()) {

@@ -139,9 +139,10 @@ pub(super) fn after_replacement(
 ) {
     let mut draft = PairDraft::of(state, deployment, volume);
 
-    if draft.pair.standby.is_some() {
+    if draft.pair.reached.take().is_some() || draft.pair.standby.is_some() {
         // A standby that could not follow may have what the replaced data lacked.
-        draft.release_standby(state, is_spare && draft.pair.failure.is_none());
+        let is_lost = state.loss(deployment, volume).is_some();
+        draft.release_standby(state, is_spare && !is_lost && draft.pair.failure.is_none());
         draft.store(state);
     }
 }

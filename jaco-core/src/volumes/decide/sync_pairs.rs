@@ -80,6 +80,7 @@ pub(crate) fn request_switchover(state: &mut ClusterState, name: &DeploymentName
         revision: deployment.current,
         since: state.clock,
         has_failed: false,
+        is_rejected: false,
     });
     draft.store(state);
 }

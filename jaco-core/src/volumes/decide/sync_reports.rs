@@ -18,8 +18,10 @@ use crate::error::Error;
 use crate::id::{NodeName, ReplicaId};
 use crate::network::decide::addresses;
 
-/// The exit code of a standby whose data has commits that its primary lacks.
-const AHEAD_EXIT_CODE: &str = "78";
+/// The exit code of either container if the primary's data lacks commits that it has had.
+const OUTDATED_EXIT_CODE: &str = "78";
+/// The exit code of a standby whose settings PostgreSQL rejects.
+const SETTINGS_EXIT_CODE: &str = "64";
 
 /// The number of a failed standby's last log lines that become the reason.
 const REASON_LINES: usize = 3;
@@ -68,6 +70,7 @@ pub(super) fn apply(
             (draft.pair.failure, draft.pair.lag_bytes) = (None, None);
             draft.enter(Synchronous, state.clock);
         }
+        (SyncEvent::Reached(position), Synchronous) => draft.pair.reached = Some(*position),
         (SyncEvent::Checkpointed, Checkpointing) => sync_pairs::switch_over(state, &mut draft),
         (
             SyncEvent::Failed(reason),
@@ -117,23 +120,47 @@ pub(crate) fn observe(state: &mut ClusterState, node: &NodeName, seen: &Observed
         .observed
         .clone_from(&seen.observation);
 
-    let cause = seen.observation.cause.as_ref();
-    let code = cause.and_then(|cause| cause.details.get(EXIT_CODE));
-    if code.is_some_and(|code| code == AHEAD_EXIT_CODE) && draft.pair.phase == SyncPhase::Copying {
+    let standby = Arc::clone(replica);
+    let code = exit_code(&standby);
+    if code == Some(OUTDATED_EXIT_CODE) && draft.pair.phase == SyncPhase::Copying {
         return stop_outdated_primary(state, draft);
     }
 
-    if has_exited(replica) && !draft.pair.is_synchronous() {
-        let has_crashed_by_itself = !seen.observation.is_stopped_by_boot();
+    if has_exited(&standby) && !draft.pair.is_synchronous() {
+        if code == Some(SETTINGS_EXIT_CODE)
+            && let Some(request) = &mut draft.pair.update
+        {
+            request.is_rejected |= request.revision == standby.revision;
+        }
         draft.fail(
             state,
             &format!("the standby on {node} has failed: {}", reason(seen)),
         );
-        if has_crashed_by_itself && seen.observation.container_id.is_some() {
+
+        let has_crashed = !seen.observation.is_stopped_by_boot()
+            && seen.observation.container_id.is_some()
+            && code != Some(SETTINGS_EXIT_CODE);
+        if has_crashed {
             draft.set_data(StandbyData::Unusable);
         }
     }
     draft.store(state);
+}
+
+/// Marks the volume of a server as outdated if it has refused to start on that data.
+pub(crate) fn after_observation(state: &mut ClusterState, replica: &Replica) {
+    if exit_code(replica) == Some(OUTDATED_EXIT_CODE)
+        && let Some((volume, pair)) = state.deployments[&replica.deployment].pair_of(replica)
+        && pair.reached.is_some()
+    {
+        let id = VolumeId::new(&replica.deployment, volume, &replica.node);
+        mark_outdated(state, &id);
+    }
+}
+
+fn exit_code(replica: &Replica) -> Option<&str> {
+    let cause = replica.observed.cause.as_ref()?;
+    cause.details.get(EXIT_CODE).map(String::as_str)
 }
 
 fn reason(seen: &Observed) -> String {
@@ -198,12 +225,16 @@ fn stop_outdated_primary(state: &mut ClusterState, mut draft: PairDraft) {
     draft.set_data(StandbyData::Behind);
     draft.store(state);
 
-    // During a transfer this is refused, and the next attempt finds the same.
     if let Some(id) = id {
-        drop(copy_findings::apply(
-            state,
-            &id,
-            &CopyFinding::VolumeOutdated,
-        ));
+        mark_outdated(state, &id);
     }
+}
+
+/// During a transfer this is refused, and the next start finds the same.
+fn mark_outdated(state: &mut ClusterState, id: &VolumeId) {
+    drop(copy_findings::apply(
+        state,
+        id,
+        &CopyFinding::VolumeOutdated,
+    ));
 }

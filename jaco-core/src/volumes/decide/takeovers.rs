@@ -95,6 +95,10 @@ pub(super) fn with_data(state: &mut ClusterState, draft: &mut PairDraft) {
         record.arrival = Some(arrival);
     });
 
+    // The log continues on a new timeline, so only empty data is known to be outdated.
+    if let Some(reached) = &mut draft.pair.reached {
+        reached.offset = 0;
+    }
     (draft.pair.update, draft.pair.failure) = (None, None);
     state.ground = state.index;
 }

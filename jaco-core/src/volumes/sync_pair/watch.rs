@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::Phase;
 use crate::cluster::queries::sync_pairs::{PrimaryState, runs};
-use crate::cluster::sync_pair::{SyncEvent, SyncPair, SyncPhase};
+use crate::cluster::sync_pair::{LogPosition, SyncEvent, SyncPair, SyncPhase};
 use crate::id::{NodeName, ReplicaId};
 use crate::volumes::OwnedVolume;
 use crate::volumes::wal_archive::may_keep;
@@ -22,7 +22,7 @@ const HUNG_READINGS: u32 = 25;
 /// The time after which a standby that neither streams nor replays is copied again.
 const STUCK_LIMIT: Duration = Duration::from_secs(30);
 /// The interval at which the progress of a standby is recorded.
-const LAG_INTERVAL: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// The lag from which commits wait for the standby. They stall until it has received that much.
 const JOIN_LAG_BYTES: u64 = 16 << 20;
 
@@ -47,6 +47,8 @@ pub enum PairRole {
 /// The view that a primary has of its standby. Positions are offsets in the write-ahead log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PrimaryReading {
+    /// The system identifier of the database.
+    pub system: u64,
     /// True if the server's settings name the standby of the current attempt.
     pub is_waiting: bool,
     pub flushed: u64,
@@ -123,7 +125,7 @@ pub struct PrimaryWatch {
     /// The position that the primary is writing at, and the number of readings that have shown it.
     flushing: (u64, u32),
     configured_at: Option<Duration>,
-    lag_reported_at: Option<Duration>,
+    progress_reported_at: Option<Duration>,
 }
 
 impl PrimaryWatch {
@@ -174,7 +176,14 @@ impl PrimaryWatch {
             SyncPhase::Synchronous if !is_fenced => fail("the primary's node has no working guard"),
             SyncPhase::Synchronous => {
                 self.checkpointed_in = None;
-                PairStep::Wait
+                let position = reading.standby.map(|standby| LogPosition {
+                    system: reading.system,
+                    offset: standby.replayed,
+                });
+                match position.filter(|position| Some(*position) != pair.reached) {
+                    Some(position) => self.progress(SyncEvent::Reached(position), now),
+                    None => PairStep::Wait,
+                }
             }
             // The checkpointer is the process that makes commits wait. Once it has answered, it
             // has read the new setting.
@@ -209,16 +218,22 @@ impl PrimaryWatch {
 
         let lag = reading.flushed.saturating_sub(standby.flushed);
         if lag <= JOIN_LAG_BYTES {
+            self.progress_reported_at = None;
             return PairStep::Report(SyncEvent::CaughtUp);
         }
+        self.progress(SyncEvent::Lagging(lag), now)
+    }
+
+    /// Reports progress, unless the last report is recent.
+    fn progress(&mut self, event: SyncEvent, now: Duration) -> PairStep {
         if self
-            .lag_reported_at
-            .is_some_and(|at| now < at + LAG_INTERVAL)
+            .progress_reported_at
+            .is_some_and(|at| now < at + PROGRESS_INTERVAL)
         {
             return PairStep::Wait;
         }
-        self.lag_reported_at = Some(now);
-        PairStep::Report(SyncEvent::Lagging(lag))
+        self.progress_reported_at = Some(now);
+        PairStep::Report(event)
     }
 
     fn is_hung(&mut self, reading: PrimaryReading) -> bool {

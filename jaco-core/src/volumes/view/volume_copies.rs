@@ -339,11 +339,20 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                 let record = state.volume_copies.record(&deployment.name, volume);
                 let backup_at = record.and_then(CopyRecord::restorable_at);
                 let delay = row.promote_after_seconds.filter(|_| is_recent);
+                let pair = deployment.sync_pairs.get(volume);
+                let takes_over =
+                    pair.is_some_and(|pair| pair.is_synchronous() && pair.is_standby_up(state));
+
+                // A standby that has stopped with its primary is newer than the archived log.
+                let has_stopped = row
+                    .sync
+                    .as_ref()
+                    .is_some_and(|sync| sync.obstacle.is_none());
+                let has_newest_commits = row.wal.as_ref().is_some_and(WalRow::is_current)
+                    && !(has_stopped && standby.is_some());
 
                 let fate = match (standby, backup_at) {
-                    (Some((to, _)), _)
-                        if row.sync.as_ref().is_some_and(|sync| sync.is_synchronous) =>
-                    {
+                    (Some((to, _)), _) if takes_over => {
                         format!("continues on {to} within seconds, with every commit")
                     }
                     (Some((to, at)), _) if let Some(seconds) = delay => format!(
@@ -351,7 +360,7 @@ pub fn after_loss(state: &ClusterState, node: &NodeName, now: Timestamp) -> Vec<
                         format_duration(Duration::from_secs(seconds)),
                         age(row.backup.as_ref().map_or(at, |backup| at.max(backup.at)))
                     ),
-                    _ if row.wal.as_ref().is_some_and(WalRow::is_current) => format!(
+                    _ if has_newest_commits => format!(
                         "can be restored up to its last seconds, with {restore}",
                         restore = Suggestion::new("jaco backup restore").arg(&name)
                     ),

@@ -90,7 +90,7 @@ impl<'a> PairAgent<'a> {
 
     pub(super) async fn report(&mut self, attempt: u64, event: SyncEvent) {
         let replica = &self.own.replica;
-        if !matches!(event, SyncEvent::Prepared(_)) {
+        if !matches!(event, SyncEvent::Prepared(_) | SyncEvent::Reached(_)) {
             tracing::info!(subsystem = "runtime", %replica, ?event, "standby event");
         }
 

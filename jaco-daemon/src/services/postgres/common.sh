@@ -71,7 +71,12 @@ as_server() {
     if is_root; then "$(command -v gosu || echo su-exec)" postgres "$@"; else "$@"; fi
 }
 
-# Replaces those settings with standard input.
+# Prints a field of the control file, or nothing.
+control() {
+    LC_ALL=C as_server pg_controldata "$PGDATA" 2>/dev/null | sed -n "s/^$1: *//p"
+}
+
+# Replaces the settings of a pair with standard input.
 write_pair_settings() {
     (umask 077 && cat >"$pair_settings.new")
     hand_over postgres "$pair_settings.new"

@@ -3,19 +3,16 @@
 #
 # Takes `follow` if the data is an earlier state of the primary, `rewind` if it may have diverged,
 # and otherwise `copy`. No file changes until the primary has accepted this attempt's password.
-# Exits with 78 if the data has commits that the primary lacks.
+# The other arguments are those of `start.sh`. Exits with 78 if the data has commits that the
+# primary lacks, and with 64 if PostgreSQL rejects the settings.
 
 mode=$1
 copy=$PGDATA/.jaco-copy
 
-control() {
-    LC_ALL=C as_server pg_controldata "$PGDATA" 2>/dev/null | sed -n "s/^$1: *//p"
-}
-
 await_primary() {
     for _ in $(seq 20); do
-        system=$(run_psql "$primary" -c 'SELECT system_identifier FROM pg_control_system()') &&
-            return
+        system=$(run_psql "$primary" -c 'SELECT ((system_identifier + 2::numeric ^ 64)
+            % 2::numeric ^ 64)::numeric(20) FROM pg_control_system()') && return
         sleep 0.5
     done
     fail "cannot connect to the primary at $JACO_PRIMARY"
@@ -64,8 +61,12 @@ can_follow() {
         [ "$mode $(control 'Database cluster state')" = 'follow shut down' ]
 }
 
+# A rewind fetches all of the primary's log, so a small database is copied sooner.
 rewind() {
-    [ "$mode" != copy ] && as_server pg_rewind --target-pgdata "$PGDATA" --source-server "$primary"
+    [ "$mode" != copy ] && [ "$(run_psql "$primary" -c "
+        SELECT sum(pg_database_size(oid)) + pg_size_bytes('64MB')
+            > (SELECT sum(size) FROM pg_ls_waldir()) FROM pg_database")" = t ] &&
+        as_server pg_rewind --target-pgdata "$PGDATA" --source-server "$primary"
 }
 
 require_room() {
@@ -122,4 +123,10 @@ copy_settings >/dev/null
 rm -f "$PGDATA/recovery.signal"
 as_server touch "$PGDATA/jaco.standby" "$PGDATA/standby.signal"
 sync "$PGDATA"
+
+# Another entrypoint may still have to write the files that the arguments name.
+if [ "$2" != - ] && [ "${3##*/}" = docker-entrypoint.sh ]; then
+    shift "$(($2 + 2))"
+    as_server postgres -C port "$@" >/dev/null || exit 64
+fi
 rm -rf "$scratch"

@@ -58,6 +58,10 @@ pub(crate) async fn add_script(
                 "a standby needs an image with PG_MAJOR and PGDATA, and a network of its primary";
             RuntimeError::Refused(reason.to_owned())
         })?);
+    } else if let Some(position) = postgres::required_position(wanted) {
+        let position = format!("{} {}", position.system, position.offset);
+        let environment = &mut request.spec.environment;
+        environment.insert("JACO_REACHED".to_owned(), position);
     }
 
     if let Some(arguments) = arguments {

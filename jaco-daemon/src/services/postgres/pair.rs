@@ -15,6 +15,8 @@ const READ_PRIMARY: &str = "SELECT (current_setting('synchronous_standby_names')
     (SELECT count(*) FROM pg_stat_activity WHERE wait_event ~* '^wal(init)?(write|sync)$'), \
     (SELECT pg_current_wal_lsn() - min(restart_lsn) FROM pg_replication_slots \
         WHERE active_pid = pg_backend_pid()), \
+    (SELECT (system_identifier + 2::numeric ^ 64) % 2::numeric ^ 64 \
+        FROM pg_control_system())::numeric(20), \
     max(flush_lsn) - '0/0', max(replay_lsn) - '0/0' FROM pg_stat_replication \
     WHERE application_name = :'name' AND usename = 'jaco_standby' AND state <> 'backup';";
 
@@ -134,6 +136,7 @@ impl PairSession {
             Some(flushed),
             writers,
             kept,
+            Some(system),
             confirmed,
             replayed,
         ] = self.numbers(&command).await?
@@ -142,6 +145,7 @@ impl PairSession {
         };
 
         Ok(PrimaryReading {
+            system,
             is_waiting: is_waiting == 1,
             flushed,
             is_flushing: writers > Some(0),

@@ -5,13 +5,10 @@
 # packed configuration files.
 
 data=$volume/$1 log=$2 fetch=$3 last_record=$4 segment_bytes=$5
+export PGDATA="$data"
 
 [ "$(version_of "$data")" = "${PG_MAJOR:-}" ] ||
     fail "the backup has no data of PostgreSQL ${PG_MAJOR:-} in $1"
-
-control() {
-    as_server pg_controldata "$data" | sed -n "s/^$1: *//p"
-}
 
 give_up() {
     grep -E '^(FATAL|PANIC)' "$scratch/log" | tail -n 2 >&2

@@ -2,7 +2,8 @@
 # Runs before the image's entrypoint: switches to converted data, and applies a new password.
 #
 # Takes `changed` if the deployment has had another password, the number of words before the
-# server's arguments or `-` if those are unknown, and the container's command.
+# server's arguments or `-` if those are unknown, and the container's command. Exits with 78 if the
+# data lacks the position in JACO_REACHED, which is a system identifier and an offset in the log.
 
 history=$1
 skipped=$2
@@ -128,7 +129,28 @@ promote_standby_data() {
     fi
 }
 
+# Returns 0 unless the data is empty, or its log ends before that position. Converted data has
+# another system identifier.
+has_reached() {
+    [ -n "$(version_of "$PGDATA")" ] || return
+    [ "$(version_of "$PGDATA")" = "$PG_MAJOR" ] || return 0
+    claim_data "$PGDATA"
+    [ "$(control 'Database system identifier')" = "${JACO_REACHED% *}" ] || return 0
+
+    end=${JACO_REACHED#* }
+    start=$(control 'Latest checkpoint location')
+    [ "$((0x${start%/*} << 32 | 0x${start#*/}))" -ge "$end" ] ||
+        as_server pg_waldump --quiet --path "$PGDATA/pg_wal" --start "$start" \
+            --timeline "$(control "Latest checkpoint's TimeLineID")" \
+            --end "$(printf %X/%X "$((end >> 32))" "$((end & 0xffffffff))")"
+}
+
 finish_upgrade
+if [ -n "${JACO_REACHED:-}" ] && ! has_reached; then
+    [ -n "$(version_of "$PGDATA")" ] || require_no_other_data
+    echo "jaco: this data lacks commits that the database has had" >&2
+    exit 78
+fi
 [ ! -e "$PGDATA/jaco.standby" ] || promote_standby_data
 
 record=$PGDATA/jaco.password

@@ -85,9 +85,9 @@ codes! {
     StorageFailed "storage_failed" Unavailable
         "free space on that disk or repair it; the node then rejoins by itself";
     TokenInvalid "token_invalid" Unauthenticated
-        "check JACO_TOKEN, or run `jaco token issue` on a node to create a new token";
+        "check JACO_TOKEN, run `jaco login` again, or run `jaco token issue` on a node";
     TokenRevoked "token_revoked" Unauthenticated
-        "ask an operator for a new token: `jaco token issue <you>`";
+        "run `jaco login` again, or ask an operator for a new token: `jaco token issue <you>`";
     PermissionDenied "permission_denied" PermissionDenied
         "ask an administrator to issue a token with that right (`jaco token issue`)";
     JoinTokenInvalid "join_token_invalid" Unauthenticated

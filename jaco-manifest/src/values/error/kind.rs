@@ -14,6 +14,7 @@ pub enum ErrorKind {
     VariablesChanged,
     VolumeChanged,
     SourceChanged,
+    PlanOutdated,
     PreviewChanged,
     MigrationRunning,
     UpdateUndecided,

@@ -25,7 +25,16 @@ impl DnsProvider for HostAccess {
         self.cross_internet().await.map(|()| sets)
     }
 
-    async fn replace(&self, change: &RecordSetChange) -> Result<(), DnsProviderError> {
+    async fn apply(&self, names: &[Vec<RecordSetChange>]) -> Result<(), DnsProviderError> {
+        for change in names.iter().flatten() {
+            self.replace_set(change).await?;
+        }
+        Ok(())
+    }
+}
+
+impl HostAccess {
+    async fn replace_set(&self, change: &RecordSetChange) -> Result<(), DnsProviderError> {
         self.cross_internet().await?;
 
         let checks = Arc::clone(&self.cluster.checks);
@@ -40,9 +49,7 @@ impl DnsProvider for HostAccess {
         self.cluster.outside.run(write).await;
         self.cross_internet().await
     }
-}
 
-impl HostAccess {
     async fn cross_internet(&self) -> Result<(), DnsProviderError> {
         self.delay(5..100).await;
         if self.cluster.network.misbehaves() {

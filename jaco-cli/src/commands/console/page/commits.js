@@ -7,7 +7,6 @@ import { ago, badge, prose, sentence, shortId, state } from "./format.js";
 import { entry, facts, heading, linkButton, list, missing, panel, section } from "./layout.js";
 import { textBox } from "./lines.js";
 import { load, pageOf } from "./model.js";
-import { plan } from "./plans.js";
 import { may } from "./rights.js";
 
 /// Renders all commits, or the newest `limit` in brief.
@@ -68,7 +67,7 @@ export function commit(name, id) {
         reviewButton(name, row),
       ],
     }),
-    row.reason && row.state !== "held" && panel(tone, title, null,
+    row.reason && panel(tone, title, null,
       h("p", null, prose(sentence(row.reason)))),
     facts([
       ["Commit", /^https?:/.test(row.url)
@@ -77,7 +76,6 @@ export function commit(name, id) {
       ["Seen", ago(row.seen_at)],
       row.revision && ["Revision", row.revision],
     ]),
-    row.state === "held" && section("Plan", null, h("div", { class: "card plan" }, plan(row))),
     row.has_output && section("Build output", null, buildOutput(name, row, Infinity)),
   ];
 }

@@ -7,6 +7,9 @@ const BACKOFF_FACTOR = 5;
 /// Maximum polling interval after a failure.
 const RETRY_SECONDS = 10;
 
+/// Time beyond its interval after which a response no longer counts as current.
+const OUTDATED_AFTER = 8e3;
+
 const answers = new Map();
 let wanted = new Map();
 let draw = () => {};
@@ -44,6 +47,18 @@ export function want(path, seconds) {
     queueMicrotask(poll);
   }
   return answers.get(path);
+}
+
+/// Returns the age of the oldest response that the page polls often, and whether any is outdated.
+export function freshness() {
+  const shown = [...wanted].map(([path, seconds]) => ({ seconds, ...answers.get(path) }))
+    .filter(({ at, seconds }) => at && seconds <= RETRY_SECONDS);
+
+  return {
+    age: Math.max(0, ...shown.map(({ at }) => Date.now() - at)),
+    isOutdated: shown.some(({ at, seconds, took }) =>
+      Date.now() - at > Math.max(seconds * 1000, BACKOFF_FACTOR * took) + OUTDATED_AFTER),
+  };
 }
 
 /// Refetches all documents immediately, after a change.

@@ -55,7 +55,7 @@ function tools(app) {
 
   return [
     status && menu("More", [
-      button("Restart all", () => actions.restart(name, "")),
+      button("Restart all", () => actions.restart(name)),
       history?.previous
         && button("Previous release", () => actions.rollback(name, history.previous, "release")),
       hasCondition(verdict, "maintenance")
@@ -63,6 +63,8 @@ function tools(app) {
         : status.routes.length > 0
           && button("Begin maintenance", () => actions.beginMaintenance(app)),
     ]),
+    name.includes(".rehearsal-") && may("deploy")
+      && button("Close", () => actions.closePreview(name)),
     source && may("deploy") && button("Deploy", () => actions.deploy(app), "primary"),
   ];
 }

@@ -3,6 +3,7 @@
 import { renew, send } from "./data.js";
 import { button, h, render } from "./dom.js";
 import { prose } from "./format.js";
+import { plan } from "./plans.js";
 
 const dialog = document.getElementById("question");
 const notice = document.getElementById("notice");
@@ -19,12 +20,11 @@ let question = null;
 dialog.addEventListener("close", () => dialog.open || dialog.replaceChildren());
 addEventListener("hashchange", () => dialog.close());
 
-/// Opens the dialog, with a `title`, a `text`, optional `details` and the button `verb`.
+/// Opens the dialog, with a `title`, an optional `text` and the button `verb`.
 ///
-/// - `change` returns the request, given the values of the `fields`.
-/// - `plan` renders the cluster's dry run of that request. Nothing is sent until it is shown.
-/// - `pin` returns the parts of the dry run that the request must repeat.
-/// - `done` is the message after a success, and `next` the page that opens then.
+/// - `change` returns the request, given the values of the `fields`. It is sent only after its plan
+///   has been shown.
+/// - `done` is the message after a success, and `next` returns the page that opens then.
 export function ask(asked) {
   question = asked;
   dialog.replaceChildren();
@@ -35,16 +35,19 @@ export function ask(asked) {
   first.focus();
   first.select?.();
 
-  if (asked.plan && !asked.fields) {
+  if (!asked.fields) {
     advance(asked);
   }
 }
 
 function draw() {
-  const { title, text, details, fields = [], plan, planned, error, isRisky, isBusy } = question;
+  const { title, text, fields = [], planned, error, isRisky, isBusy } = question;
   const onkeydown = (event) => {
-    if (event.key === "Enter" && !event.repeat && event.target.tagName === "INPUT") {
-      advance(question);
+    if (event.key === "Enter" && !event.shiftKey && !event.isComposing) {
+      event.preventDefault();
+      if (!event.repeat) {
+        advance(question);
+      }
     }
   };
   const oninput = () => {
@@ -59,17 +62,17 @@ function draw() {
 
   render(dialog, [
     h("h2", { id: "question-title" }, title),
-    h("p", { class: "muted" }, prose(text)),
+    text && h("p", { class: "muted" }, prose(text)),
     fields.map(([label, tag, properties]) =>
       h("label", null, label, h(tag, { ...common, ...properties }))),
-    h("div", { class: "plan", role: "status" }, details, planned && plan(planned)),
+    h("div", { class: "plan", role: "status" }, planned && plan(planned)),
     error && h("p", { class: "refusal", role: "alert" },
       prose(error.message),
       // The hint of this code refers to `--help`.
       error.hint && error.code !== "validation_failed" && h("small", null, prose(error.hint))),
     h("div", { key: "buttons", class: "buttons" },
       button("Cancel", () => dialog.close()),
-      h("button", {
+      planned?.steps.length !== 0 && h("button", {
         type: "button", class: isRisky ? "risky" : "primary", "aria-disabled": isBusy && "true",
         // The second click of a double click must not confirm the plan that the first has loaded.
         onclick: (event) => event.detail < 2 && advance(question),
@@ -78,8 +81,8 @@ function draw() {
   ]);
 }
 
-function nextStep({ verb, plan, planned, isBusy }) {
-  if (plan && !planned) {
+function nextStep({ verb, planned, isBusy }) {
+  if (!planned) {
     return isBusy ? "Planning…" : "Show plan";
   }
   return isBusy ? "Sending…" : verb;
@@ -88,7 +91,8 @@ function nextStep({ verb, plan, planned, isBusy }) {
 /// Loads the plan if it is still missing, and otherwise sends the change.
 async function advance(asked) {
   const inputs = [...dialog.querySelectorAll("input, textarea")];
-  if (asked.isBusy || !inputs.every((input) => input.reportValidity())) {
+  const isIdle = asked.isBusy || asked.planned?.steps.length === 0;
+  if (isIdle || !inputs.every((input) => input.reportValidity())) {
     return;
   }
   const change = asked.change(...inputs.map((input) => input.value));
@@ -96,13 +100,15 @@ async function advance(asked) {
   draw();
 
   try {
-    if (asked.plan && !asked.planned) {
-      asked.planned = await send(change, "plan");
+    if (asked.planned) {
+      finish(asked, await send({ ...change, plan: asked.planned.id }));
     } else {
-      finish(asked, await send({ ...change, ...asked.pin?.(asked.planned) }));
+      asked.planned = await send(change, "plan");
     }
   } catch (error) {
     asked.error = error.message && !(error instanceof Error) ? error : NO_RESPONSE;
+    asked.planned = error.kind === "plan_outdated"
+      ? await send(change, "plan").catch(() => undefined) : undefined;
   }
 
   asked.isBusy = false;
@@ -117,16 +123,14 @@ function isOpen(asked) {
   return question === asked && dialog.open;
 }
 
-function finish(asked, { changed, revision, notices = [] }) {
-  const done = revision ? `${asked.done}: revision ${revision}` : asked.done;
-  const unseen = notices.filter((text) => !asked.planned?.notices?.includes(text));
-  notify([changed === false ? "Nothing has changed" : done, ...unseen].join(". "));
+function finish(asked, receipt) {
+  notify(receipt.revision ? `${asked.done}: revision ${receipt.revision}` : asked.done);
   renew();
 
   if (isOpen(asked)) {
     dialog.close();
     if (asked.next) {
-      location.hash = asked.next;
+      location.hash = asked.next(receipt);
     }
   }
 }

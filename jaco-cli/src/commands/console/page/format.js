@@ -5,9 +5,9 @@ import { h } from "./dom.js";
 const GOOD = ["active", "completed", "current", "issued", "live", "ready", "running", "tested"];
 const BAD = [
   "docker_unreachable", "down", "drain_timeout", "failed", "isolation_unavailable", "no_backup",
-  "not_scheduled", "rolled_back", "rolling_back", "stuck", "test_failed", "unreachable",
+  "not_scheduled", "rolled_back", "rolling_back", "stuck", "damaged", "unreachable",
 ];
-const IDLE = ["job", "not_deployed", "stopped", "superseded", "untested"];
+const IDLE = ["job", "not_deployed", "stopped", "superseded", "unknown", "untested"];
 const TIMESTAMP = /\d{4}-\d\d-\d\dT[\d:.]+Z/g;
 
 function tone(name) {

@@ -7,7 +7,7 @@ import { clock } from "./format.js";
 const KEPT = 5000;
 /// A tail that overfills the box, so that it reports earlier lines. Docker counts each 16 KiB of a
 /// line.
-export const FULL_TAIL = KEPT + 500;
+const FULL_TAIL = KEPT + 500;
 /// A value of `since` that includes the archive, which has the lines of removed containers.
 export const ARCHIVE_START = "1970-01-02";
 /// Number of recent lines remembered to skip duplicates after a reconnect.
@@ -15,6 +15,8 @@ const OVERLAP = 2000;
 /// Terminal escape sequences, such as colors.
 // oxlint-disable-next-line no-control-regex
 const ESCAPES = /\u001b(\[[0-9;?]*[ -/]*[@-~]|\][^\u0007]*\u0007|.)/g;
+
+const LOST = "The connection was lost, so lines may be missing.";
 
 /// The colors of replicas. They omit those that look like an error or a warning.
 const HUES = [2, 0, 4, 3];
@@ -34,6 +36,47 @@ export function logBox(label, query, version = "") {
     key: address(query) + version, class: "lines", role: "log", tabindex: 0, "aria-live": "off",
     "aria-label": label, own: (node) => stream(node, query),
   });
+}
+
+/// Loads at most `limit` lines of a log that is not followed, oldest first, and its errors.
+export async function load(query, limit = Infinity) {
+  const stop = new AbortController();
+  const found = [];
+  try {
+    const response = await fetch(address(query), { signal: stop.signal });
+    for await (const lines of documents(response.body)) {
+      if (found.push(...lines) >= limit) {
+        break;
+      }
+    }
+  } catch {
+    found.push({ message: LOST });
+  }
+  stop.abort();
+
+  const byTime = (one, other) => Date.parse(one.at) - Date.parse(other.at);
+  return {
+    lines: found.filter((line) => line.stream).sort(byTime).slice(0, limit),
+    errors: found.filter((line) => !line.stream).map(errorOf),
+  };
+}
+
+/// Renders loaded lines. `decorate` gets the element of each, with the line.
+export function pageBox(label, key, { lines, errors }, decorate) {
+  const fill = (node) => {
+    node.toggleAttribute("data-loaded", true);
+    for (const line of lines) {
+      decorate(node.appendChild(element(line)), line);
+    }
+    errors.forEach((message) => showError(node, message));
+
+    // A new node has no height until its parent has inserted it.
+    queueMicrotask(() =>
+      (node.querySelector(".chosen") ?? node.lastChild)?.scrollIntoView({ block: "nearest" }));
+  };
+
+  const attributes = { key, class: "lines", role: "log", tabindex: 0, "aria-label": label };
+  return h("div", { ...attributes, own: fill });
 }
 
 export function textBox(label, lines) {
@@ -68,14 +111,14 @@ async function stream(node, query) {
         append(node, fresh.map(element));
         latest = [...latest, ...fresh].slice(-OVERLAP);
 
-        for (const { message, missing, replica, host } of lines.filter((line) => !line.stream)) {
-          showError(node, message ?? `No log for ${replica} on ${host}: ${missing}`);
+        for (const failure of lines.filter((line) => !line.stream)) {
+          showError(node, errorOf(failure));
         }
       }
     } catch {
       // The page reports a console that has exited.
       if (!query.follow) {
-        showError(node, "The connection was lost, so lines may be missing.");
+        showError(node, LOST);
       }
     }
 
@@ -110,6 +153,10 @@ async function* documents(body) {
   }
 }
 
+function errorOf({ message, missing, replica, host }) {
+  return message ?? `No log for ${replica} on ${host}: ${missing}`;
+}
+
 function showError(node, message) {
   const line = document.createElement("div");
   line.className = "refusal";
@@ -130,6 +177,7 @@ function element({ replica, host, at, text, failed_revision: failed }) {
   const line = document.createElement("div");
   line.append(from, plain);
   line.className = tone(plain);
+  line.dataset.at = at;
   return line;
 }
 

@@ -1,11 +1,12 @@
 // The page layout: navigation, the cluster status banner and routing.
 
 import { commit } from "./commits.js";
-import { begin, redraw, start, want } from "./data.js";
+import { begin, freshness, redraw, start, want } from "./data.js";
 import { deployment } from "./deployment.js";
 import { h, render } from "./dom.js";
 import { prose, span } from "./format.js";
 import { audit, routing } from "./lists.js";
+import { isCutOff } from "./model.js";
 import { node } from "./nodes.js";
 import { overview } from "./overview.js";
 import { replica } from "./replica.js";
@@ -16,13 +17,8 @@ import { terminal } from "./terminal.js";
 
 const PARTS = {
   "": overview, audit, commit, deployment, node, replica, revision, routes: routing, terminal,
-  // The address of logs in earlier versions, for bookmarks.
-  logs: (name, service) => deployment(name, "logs", service),
 };
 const MENU = [["", "Overview"], ["routes", "Routes"], ["audit", "Audit log"]];
-
-/// Age after which a response is marked as stale.
-const STALE_AFTER = 10e3;
 
 const top = document.getElementById("top");
 const main = document.getElementById("main");
@@ -39,8 +35,9 @@ function draw() {
   }
 
   const cluster = want("cluster", 4);
-  render(top, head(cluster, part));
   const content = PARTS[part]?.(...names) ?? h("p", { class: "empty" }, "Page not found.");
+  render(top, head(cluster, part));
+  main.classList.toggle("unknown", freshness().isOutdated || isCutOff());
   // The tabs of a deployment share a key, so that the chosen one keeps the focus.
   const key = part === "deployment" ? names[0] : place;
   render(main, [sessionError(), trouble(cluster), h("div", { key: `/${key}` }, content)]);
@@ -59,6 +56,8 @@ function head({ data }, part) {
     h("nav", { "aria-label": "Sections" }, MENU.map(([name, label]) => h("a", {
       href: `#/${name}`, "aria-current": part === name && "page",
     }, label))),
+    h("span", { class: "age", title: "Age of the oldest state on this page" },
+      `${span(freshness().age)} old`),
     rights && h("span", { class: "who", title: "Identity and role used by this page" },
       `${rights.name} · ${rights.role}`),
     signOutButton(),
@@ -66,10 +65,10 @@ function head({ data }, part) {
 }
 
 /// Renders a banner if the console or the cluster is unavailable.
-function trouble({ data, error, at }) {
+function trouble({ data, error }) {
   const banner = (...words) => h("p", { key: "trouble", class: "trouble", role: "status" }, words);
-  const old = at && Date.now() - at > STALE_AFTER
-    && ` The data shown is ${span(Date.now() - at)} old.`;
+  const { age, isOutdated } = freshness();
+  const old = isOutdated && ` The data shown is ${span(age)} old.`;
   if (error?.hasEnded && session()?.shared) {
     return banner("The cluster is not responding.", old);
   }
@@ -84,9 +83,9 @@ function trouble({ data, error, at }) {
   if (data && !data.initialized) {
     return banner("This node is not part of a cluster yet.");
   }
-  if (data && !data.leader) {
-    return banner("The cluster has no leader. Containers keep running, but changes must wait ",
-      "until a majority of the nodes is reachable.");
+  if (isCutOff()) {
+    return banner("This node has no leader, so the states below are unknown. Containers keep ",
+      "running, but changes must wait until a majority of the nodes is reachable.");
   }
   return old ? banner("Waiting for a response.", old) : null;
 }
@@ -102,4 +101,4 @@ addEventListener("keydown", (event) => {
 start(draw);
 draw();
 // Keep relative times current even if nothing else changes.
-setInterval(redraw, 5000);
+setInterval(redraw, 1000);

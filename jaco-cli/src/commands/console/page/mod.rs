@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Body, Bytes};
-use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, LOCATION};
 use hyper::{Response, StatusCode};
 use jaco_core::error::{Error, ErrorCode};
 use serde::de::DeserializeOwned;
@@ -70,13 +70,21 @@ const FILES: &[(&str, &str, &str)] = &[
     ("volumes.js", SCRIPT, include_str!("volumes.js")),
 ];
 
+/// The files of xterm.js, which `packaging/xterm.sh` takes from its npm packages.
+const LIBRARIES: &[(&str, &str, &str)] = &[
+    ("xterm.css", CSS, include_str!("xterm/xterm.css")),
+    ("xterm.mjs", SCRIPT, include_str!("xterm/xterm.mjs")),
+    ("addon-fit.mjs", SCRIPT, include_str!("xterm/addon-fit.mjs")),
+];
+
 /// Headers of every response: no external resources, no inline scripts, no framing and no
-/// cross-origin referrer.
+/// cross-origin referrer. The terminal needs inline styles.
 const HEADERS: [(&str, &str); 6] = [
     (
         "content-security-policy",
-        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
-         img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+        "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; \
+         connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
+         frame-ancestors 'none'",
     ),
     ("referrer-policy", "same-origin"),
     ("x-content-type-options", "nosniff"),
@@ -128,9 +136,18 @@ pub(super) fn text(status: StatusCode, message: impl Into<Bytes>) -> Response<Pa
     buffered(status, PLAIN, message)
 }
 
+/// Sends the browser to another address.
+pub(super) fn redirect(location: &str) -> Result<Response<PageBody>, Error> {
+    let mut response = text(StatusCode::SEE_OTHER, "");
+    response
+        .headers_mut()
+        .insert(LOCATION, location.parse().map_err(Error::internal)?);
+    Ok(response)
+}
+
 /// Returns the static file `name`, or a 404 response.
 pub(super) fn file(name: &str) -> Response<PageBody> {
-    match FILES.iter().find(|(own, ..)| *own == name) {
+    match FILES.iter().chain(LIBRARIES).find(|(own, ..)| *own == name) {
         Some((_, kind, text)) => buffered(StatusCode::OK, kind, *text),
         None => text(StatusCode::NOT_FOUND, "not found"),
     }

@@ -24,6 +24,13 @@ export function load(name) {
   };
 }
 
+/// Returns true if the node that answers has no leader, so that its state may be outdated.
+export function isCutOff() {
+  const cluster = want("cluster", 4).data;
+
+  return Boolean(cluster?.initialized && (!cluster.leader || want("status", 2).data?.stale));
+}
+
 /// Returns the address of a deployment's page, or of one of its tabs.
 export function pageOf(...names) {
   return `#/deployment/${names.filter(Boolean).join("/")}`;

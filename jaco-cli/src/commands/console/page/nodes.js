@@ -5,7 +5,7 @@ import { want } from "./data.js";
 import { button, h } from "./dom.js";
 import { badge, bytes, cores, prose, state } from "./format.js";
 import { facts, heading, missing, panel, section, table } from "./layout.js";
-import { isSevere } from "./model.js";
+import { isCutOff, isSevere } from "./model.js";
 import { may } from "./rights.js";
 import { replicas } from "./services.js";
 
@@ -23,9 +23,9 @@ export function nodes() {
   return section("Nodes", null, !top.data ? missing(top) : table("Nodes", [
     ["Name", (row) => [
       h("a", { href: `#/node/${row.hostname}` }, row.hostname),
-      row.hostname === leader && h("span", { class: "tag" }, "leader"),
+      row.hostname === leader && !isCutOff() && h("span", { class: "tag" }, "leader"),
     ], "name"],
-    ["Status", (row) => [state(row.status), drained(row), networkFault(row)]],
+    ["Status", (row) => [state(statusOf(row)), drained(row), networkFault(row)]],
     ...METERS,
     ["Replicas", here, "number"],
   ], top.data.nodes, (row) => row.hostname, "No nodes."));
@@ -43,7 +43,7 @@ export function node(name) {
   const own = want("status", 2).data?.replicas.filter(({ host }) => host === name);
   return [
     heading({
-      title: name, mark: badge(row.status), below: [drained(row), networkFault(row)],
+      title: name, mark: badge(statusOf(row)), below: [drained(row), networkFault(row)],
       tools: may("admin")
         && button(row.drain ? "Undrain" : "Drain", () => actions.drain(name, !row.drain)),
     }),
@@ -55,6 +55,10 @@ export function node(name) {
     ]),
     own && section("Replicas", null, replicas("Replicas", own)),
   ];
+}
+
+function statusOf(row) {
+  return isCutOff() ? "unknown" : row.status;
 }
 
 function drained({ drain }) {
@@ -74,7 +78,7 @@ function networkFault(row) {
 
 /// Renders usage against capacity, as numbers and as a bar.
 function meter(row, usage, format) {
-  if (!usage?.capacity || row.status.endsWith("unreachable")) {
+  if (!usage?.capacity || row.status.endsWith("unreachable") || isCutOff()) {
     return "–";
   }
 

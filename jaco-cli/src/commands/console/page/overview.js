@@ -78,14 +78,24 @@ function alertOf({ name, verdict, source }) {
     return alert("warning", `A commit of ${name} waits for approval`, h("p", null, head.subject));
   }
 
-  const cause = head?.state === "failed" ? { message: head.reason ?? head.subject }
-    : verdict?.conditions.find(({ kind }) => kind === "rolled_back");
+  const find = (kind) => verdict?.conditions.find((condition) => condition.kind === kind);
+  const canary = find("awaits_promotion");
+  if (canary) {
+    return alert("warning", `A canary of ${name} waits for promotion`, reasons([canary]));
+  }
+
+  const rollback = find("rolled_back");
+  if (rollback?.is_aborted) {
+    return alert("warning", `The last deploy of ${name} was aborted`, reasons([rollback]));
+  }
+
+  const cause = head?.state === "failed" ? { message: head.reason ?? head.subject } : rollback;
   return cause && alert("failure", `The last deploy of ${name} failed`, reasons([cause]));
 }
 
 function alertPanel(alert) {
   const cause = causeOf(alert);
-  const label = isSevere(alert) ? "See why" : "See commit";
+  const label = isSevere(alert) ? "See why" : "See details";
 
   return h("div", { key: alert.title + alert.problem, class: "brief" },
     panel(alert.severity === "outage" ? "bad" : "busy", alert.title,

@@ -1,47 +1,26 @@
-// The plan of a change: its commit, builds, changes and warnings.
+// The plan of a change, as rows.
 
 import { h } from "./dom.js";
-import { prose, sentence, shortId } from "./format.js";
+import { prose, sentence } from "./format.js";
 
-const VERBS = { added: ["Add", "good"], changed: ["Change", "busy"], removed: ["Remove", "bad"] };
+const TONES = {
+  add: "good", start: "good", open: "good", resume: "good", deploy: "good",
+  remove: "bad", stop: "bad", close: "bad", restore: "bad",
+  keep: "idle", build: "idle", copy: "idle",
+};
 
-/// Renders a dry run, or a commit that is held.
-export function plan({ builds = [], changes = [], warnings = [], notices = [] }) {
+/// Renders the cluster's plan of an action.
+export function plan({ steps, cautions, notices }) {
   return [
-    builds.length + changes.length === 0 ? h("p", null, "No service, route or port changes.")
-      : steps([...builds.map((name) => ["Build", "idle", ["image of ", h("b", null, name)]]),
-        ...changes.map(describe)]),
-    cautions(warnings),
-    notices.filter((text) => !warnings.includes(text))
-      .map((text) => h("p", { class: "why" }, prose(sentence(text)))),
+    steps.length === 0 ? h("p", null, "Nothing to do.")
+      : h("ul", { class: "steps" }, steps.map(step)),
+    cautions.map((text) => h("p", { class: "caution" }, prose(sentence(text)))),
+    notices.map((text) => h("p", { class: "why" }, prose(sentence(text)))),
   ];
 }
 
-export function commitPlan(planned) {
-  const { commit, id, subject, author } = planned;
-
-  return [
-    h("div", null, h("b", null, subject),
-      h("div", { class: "why" }, h("code", null, shortId(commit ?? id)), ` by ${author}`)),
-    plan(planned),
-  ];
-}
-
-/// Renders a list of steps, each as `[verb, tone, object]`.
-export function steps(rows) {
-  return h("ul", { class: "steps" }, rows.map(([verb, tone, object]) =>
-    h("li", null, h("span", { class: tone }, verb), h("span", null, object))));
-}
-
-export function cautions(texts = []) {
-  return texts.map((text) => h("p", { class: "caution" }, prose(sentence(text))));
-}
-
-function describe({ action, kind, name, keys = [], replicas }) {
-  const parts = keys.map((key) =>
-    (key === "replicas" && replicas ? `from ${replicas[0]} to ${replicas[1]} replicas` : key));
-
-  return [...VERBS[action], [
-    `${kind} `, h("b", null, name), parts.length > 0 && `: ${parts.join(", ")}`,
-  ]];
+function step({ verb, subject, detail }) {
+  return h("li", null,
+    h("span", { class: TONES[verb] ?? "busy" }, verb[0].toUpperCase() + verb.slice(1)),
+    h("span", null, h("b", null, subject), detail && [": ", prose(detail)]));
 }

@@ -1,6 +1,7 @@
 // The page's own samples of usage, for a shared console whose nodes keep no history.
 
 import { want } from "./data.js";
+import { isCutOff } from "./model.js";
 
 const STEP_SECONDS = 10;
 /// Number of samples in an hour.
@@ -17,7 +18,8 @@ export function ownSamples(app) {
   }
 
   const samples = taken.get(app?.name) ?? [];
-  if (samples.length === 0 || top.at - Date.parse(samples.at(-1).at) >= STEP_SECONDS * 1000) {
+  const last = samples.at(-1);
+  if (!isCutOff() && (!last || top.at - Date.parse(last.at) >= STEP_SECONDS * 1000)) {
     const figures = app ? ofDeployment(top.data, app) : ofCluster(top.data);
     samples.push({ at: new Date(top.at).toISOString(), ...figures });
     taken.set(app?.name, samples.slice(-KEPT));
@@ -27,7 +29,8 @@ export function ownSamples(app) {
 
 function ofCluster({ nodes, routes }) {
   const share = ({ used, capacity }) => (1000 * used) / capacity;
-  const shares = nodes.filter(({ cpu }) => cpu.used !== undefined && cpu.capacity > 0)
+  const shares = nodes
+    .filter(({ cpu, status }) => cpu.used >= 0 && cpu.capacity > 0 && status !== "unreachable")
     .map(({ hostname, cpu, memory }) => [hostname, { cpu: share(cpu), memory: share(memory) }]);
 
   return { nodes: Object.fromEntries(shares), ...traffic(routes) };

@@ -8,6 +8,7 @@ import { card, linkButton, section, table } from "./layout.js";
 import { pageOf } from "./model.js";
 import { may } from "./rights.js";
 import { routes } from "./routes.js";
+import { failures } from "./trouble.js";
 
 export function services(app) {
   const rows = app.detail?.services ?? [];
@@ -17,6 +18,7 @@ export function services(app) {
     .filter((replica) => rows.every((row) => row.service !== replica.service));
 
   return [
+    failures(app),
     section("Services", null,
       rows.filter((row) => !jobs.includes(row)).map((row) => service(app, row))),
     jobs.length > 0 && section("Jobs", null, jobs.map((row) => service(app, row))),
@@ -67,7 +69,7 @@ function service(app, row) {
       // An image that JACO has built is in no registry.
       image && !image.startsWith(`jaco/${app.name}/`)
         && tool("Update image", () => actions.updateImage(app.name, name, image), "deploy"),
-      runsOnce ? image && tool("Run now", () => actions.runJob(app.name, name, image), "deploy") : [
+      runsOnce ? image && tool("Run now", () => actions.runJob(app.name, name), "deploy") : [
         tool("Scale", () => actions.scale(app.name, row)),
         tool("Restart", () => actions.restart(app.name, name)),
       ],

@@ -22,7 +22,8 @@ export function login(secret) {
 export function signedOut() {
   return h("section", { class: "gate" },
     h("h1", null, "You are not signed in"),
-    session().sign_on && h("a", { class: "button", href: session().sign_on }, "Single sign-on"),
+    session().sign_on &&
+      h("a", { class: "button", href: session().sign_on }, "Sign in with your account"),
     h("p", null, "A colleague can create a link for you with ",
       h("code", null, "jaco console --link"), "."));
 }

@@ -1,88 +1,75 @@
-// A shell in a replica's container. It works line by line, so programs that draw a screen do not.
+// A terminal with a shell in a replica's container. The shell ends with this page.
 
-import { redraw, send } from "./data.js";
+import { redraw } from "./data.js";
 import { button, h } from "./dom.js";
 
-const MAX_CHARACTERS = 200e3;
-/// Sequences that set colours or titles, or move the cursor, and other control characters.
-// oxlint-disable-next-line no-control-regex
-const CONTROLS = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07]*\x07|[\x00-\x08\x0b-\x1f]/g;
-const INTERRUPT = "\x03";
-const END_OF_INPUT = "\x04";
+const encoder = new TextEncoder();
 
+/// The shell of this page, from the click that opens it.
 let shell = null;
 addEventListener("hashchange", close);
 addEventListener("pagehide", close);
 
 export function terminal(replica) {
-  const onsubmit = (event) => {
-    event.preventDefault();
-    const { line } = event.target.elements;
-    type(`${line.value}\n`);
-    line.value = "";
+  const start = () => {
+    close();
+    shell = { key: crypto.randomUUID() };
+    redraw();
   };
 
   return [
     h("div", { key: "title", class: "title" }, h("h1", null, `Terminal of ${replica}`),
-      h("div", { class: "tools" }, shell?.isOpen
-        ? [button("Ctrl-C", () => type(INTERRUPT)), button("Ctrl-D", () => type(END_OF_INPUT))]
-        : button("Open a shell", () => open(replica)))),
-    h("pre", { key: "output", id: "terminal", role: "log", tabindex: 0 },
-      shell?.text.replace(CONTROLS, "") ?? "The audit log records each shell."),
-    shell?.isOpen && h("form", { key: "input", onsubmit }, h("input", {
-      id: "command", name: "line", "aria-label": "Command", autocomplete: "off",
-      autocapitalize: "off", spellcheck: "false",
-      own: (input) => requestAnimationFrame(() => input.focus()),
-    })),
+      h("div", { class: "tools" }, (!shell || shell.hasEnded) && button("Open a shell", start))),
+    h("p", { key: "state", class: "why", role: "status" },
+      shell?.hasEnded ? "The shell has ended." : "The audit log records each shell."),
+    shell &&
+      h("div", { key: shell.key, id: "terminal", own: (node) => open(shell, node, replica) }),
   ];
 }
 
-async function open(replica) {
-  close();
-  const own = {
-    id: crypto.randomUUID(), text: "", abort: new AbortController(), sent: Promise.resolve(),
-  };
-  shell = own;
-
-  try {
-    const response = await fetch(`api/terminal/${own.id}/${replica}`, {
-      method: "POST", signal: own.abort.signal,
-    });
-    if (!response.ok) {
-      throw await response.json();
-    }
-
-    own.isOpen = true;
-    redraw();
-    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-    for (let part = await reader.read(); !part.done; part = await reader.read()) {
-      print(own, part.value);
-    }
-  } catch (error) {
-    print(own, error.message);
+async function open(own, node, replica) {
+  const [{ Terminal }, { FitAddon }] = await Promise.all([
+    import("./xterm.mjs"), import("./addon-fit.mjs"),
+  ]);
+  if (shell !== own) {
+    return;
   }
 
-  own.isOpen = false;
-  print(own, "\nThe shell has ended.");
-}
+  const screen = new Terminal({ fontFamily: getComputedStyle(node).fontFamily, fontSize: 13 });
+  const fitter = new FitAddon();
+  screen.loadAddon(fitter);
+  screen.open(node);
+  const observer = new ResizeObserver(() => fitter.fit());
+  observer.observe(node);
 
-function print(own, text) {
-  own.text = (own.text + text).slice(-MAX_CHARACTERS);
-  redraw();
-  requestAnimationFrame(() => {
-    const output = document.getElementById("terminal");
-    output?.scrollTo(0, output.scrollHeight);
-  });
-}
+  const socket = new WebSocket(`api/terminal/${replica}`);
+  const send = (message) => socket.readyState === WebSocket.OPEN && socket.send(message);
+  const sendSize = () => send(JSON.stringify([screen.rows, screen.cols]));
+  screen.onData((text) => send(encoder.encode(text)));
+  screen.onBinary((text) => send(Uint8Array.from(text, (letter) => letter.charCodeAt(0))));
+  screen.onResize(sendSize);
 
-/// Sends input after all earlier input, since parallel requests can overtake each other.
-function type(text) {
-  const own = shell;
-  own.sent = own.sent.then(() => send(text, `terminal/${own.id}`))
-    .catch((error) => print(own, `\n${error.message}\n`));
+  socket.binaryType = "arraybuffer";
+  socket.onopen = () => {
+    sendSize();
+    screen.focus();
+  };
+  socket.onmessage = ({ data }) =>
+    screen.write(typeof data === "string" ? `\r\n${data}\r\n` : new Uint8Array(data));
+  socket.onclose = () => {
+    own.hasEnded = true;
+    screen.blur();
+    redraw();
+  };
+
+  own.close = () => {
+    socket.close();
+    observer.disconnect();
+    screen.dispose();
+  };
 }
 
 function close() {
-  shell?.abort.abort();
+  shell?.close?.();
   shell = null;
 }

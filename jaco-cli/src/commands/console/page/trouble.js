@@ -26,19 +26,25 @@ const SEPARATE = ["maintenance", "rolled_back", "source", "variables_pending"];
 
 export function trouble(app) {
   const conditions = (app.verdict?.conditions ?? []).filter(({ kind }) => !SEPARATE.includes(kind));
-  const severe = conditions.filter(isSevere);
   const progress = conditions.filter(({ severity }) => severity === "progress");
-  const rest = conditions.filter((row) => !severe.includes(row) && !progress.includes(row));
+  const rest = conditions.filter((row) => !isSevere(row) && !progress.includes(row));
 
   return [
-    severe.length > 0 && failure(app, severe),
-    rolledBack(app),
+    failures(app),
     app.source && headCommit(app),
     app.status && update(app, progress),
     hasCondition(app.verdict, "maintenance") && maintenance(app),
     hasCondition(app.verdict, "variables_pending") && pendingVariables(app),
     remarks(app, rest),
   ];
+}
+
+/// Renders the current failures, and the last deploy if it has gone back.
+export function failures(app) {
+  const severe = (app.verdict?.conditions ?? [])
+    .filter((row) => isSevere(row) && !SEPARATE.includes(row.kind));
+
+  return [severe.length > 0 && failure(app, severe), rolledBack(app)];
 }
 
 /// Renders conditions as sentences. An outage is left out if another condition names its cause.
@@ -86,6 +92,10 @@ function rolledBack(app) {
   const cause = verdict?.conditions.find(({ kind }) => kind === "rolled_back");
   if (!cause) {
     return null;
+  }
+
+  if (cause.is_aborted) {
+    return panel("info", "The last deploy was aborted", null, reasons([cause]));
   }
 
   const commit = failed && commits.find((row) => row.revision === failed);
@@ -142,7 +152,7 @@ function headCommit(app) {
   ];
 }
 
-/// Renders the reason why the branch is not followed, unless its newest commit `isExplained`.
+/// Renders the reason why the deployment differs from its branch, unless that `isExplained`.
 function sourceNote({ deployment, branch, state, detail, is_paused: isPaused }, isExplained) {
   if (isPaused) {
     return panel("info", "Automatic deploys are paused",
@@ -150,9 +160,10 @@ function sourceNote({ deployment, branch, state, detail, is_paused: isPaused }, 
       h("p", null, `New commits on ${branch} wait until you resume.`));
   }
 
+  const [tone, title] = state === "failing" ? ["bad", `Cannot deploy ${branch}`]
+    : ["info", `Differs from ${branch} until its next change`];
   return detail && !isExplained && ["differs", "failing"].includes(state)
-    && panel(state === "failing" ? "bad" : "info", `Not following ${branch}`, null,
-      h("p", null, prose(sentence(detail))));
+    && panel(tone, title, null, h("p", null, prose(sentence(detail))));
 }
 
 function update({ name, status, verdict }, conditions) {
@@ -176,7 +187,7 @@ function update({ name, status, verdict }, conditions) {
 function maintenance(app) {
   return panel("busy", "Under maintenance",
     may("operate") && button("End maintenance", () => actions.endMaintenance(app)),
-    h("p", null, "Clients get the maintenance page. Commits and image updates wait."));
+    h("p", null, "Clients get the maintenance page. Automatic updates wait."));
 }
 
 function remarks({ name, status, verdict }, conditions) {

@@ -6,10 +6,11 @@ import { button, h } from "./dom.js";
 import { ago, bytes, clock, count, prose, sentence, soon, state } from "./format.js";
 import { card, entry, facts, list, missing, panel, section } from "./layout.js";
 import { may } from "./rights.js";
+import { session } from "./session.js";
 
 /// Number of a volume's backups shown before the rest are folded.
 const SHOWN = 5;
-const TESTS = { passed: "tested", failed: "test_failed" };
+const TESTS = { passed: "tested", failed: "damaged" };
 
 const paragraph = (text) => h("p", null, prose(sentence(text)));
 
@@ -22,10 +23,11 @@ export function volumes({ name }) {
 
   const rows = merged(copies.data.volumes, onNodes.filter((row) => row.deployment === name));
   // Listing the store starts a container, so it is repeated mainly when a volume has news.
-  const news = rows.flatMap((row) => [row.backup?.at, row.tested_at, row.arrival?.at])
-    .filter(Boolean);
+  const news = rows.flatMap((row) => [
+    row.backup?.at, row.tested_at, row.arrival?.at, ...Object.keys(row.errors ?? {}),
+  ]).filter(Boolean);
   const stored = may("deploy") && rows.some((row) => row.backup || row.next_backup_at)
-    && want(`snapshots/${name}?${news}`, 300);
+    && want(`snapshots/${name}?${news}`, 60);
 
   return [
     copies.data.notices?.length > 0
@@ -61,7 +63,8 @@ function volumeCard(row, stored) {
     row.standby_node && [`Standby copy on ${row.standby_node}`, ago(row.standby_at)],
     row.sync && [`Standby on ${row.sync.node ?? "no node"}`, standbyState(row.sync)],
   ]),
-  stored && (backup || next) && (stored.data ? backups(row, stored.data) : missing(stored)));
+  stored && (backup || next)
+    && (stored.data && !stored.error ? backups(row, stored.data) : missing(stored)));
 }
 
 function standbyState({ is_synchronous, is_taking_over, lag_bytes, obstacle }) {
@@ -84,6 +87,8 @@ function backups(row, { volumes: stored, tests, foreign }) {
     ],
     aside: [
       state(TESTS[tests[snapshot.id]] ?? "untested"),
+      session()?.shared === false
+        && button("Open", () => actions.openBackup(row, snapshot), null, clock(snapshot.at)),
       button("Restore", () => actions.restore(row, snapshot), null, clock(snapshot.at)),
     ],
   }));

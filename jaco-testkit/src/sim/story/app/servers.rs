@@ -100,7 +100,7 @@ impl CommitFiles for StoryCommit {
 
 #[async_trait]
 impl Webhook for StoryApp {
-    async fn post(&self, _: &str, json: String) -> Result<WebhookReply, String> {
+    async fn post(&self, _: &str, _: Option<&str>, json: String) -> Result<WebhookReply, String> {
         let message: Value = serde_json::from_str(&json).map_err(|error| error.to_string())?;
         let inbox = &mut self.lock().inbox;
 
