@@ -23,7 +23,7 @@ exec postgres -D /var/lib/postgresql/data -c listen_addresses='*' -c unix_socket
 ";
 
 /// Returns the `bin` folder of the newest PostgreSQL version on this machine.
-pub(crate) fn programs() -> Result<PathBuf> {
+pub fn programs() -> Result<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").context("PostgreSQL is not installed")?;
     let programs = versions.flatten().map(|version| version.path().join("bin"));
     let newest = programs.filter(|path| path.join("postgres").exists()).max();

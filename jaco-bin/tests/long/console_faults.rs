@@ -145,7 +145,7 @@ fn download_has_replaced_replicas(tab: &mut ConsoleTab, team: &Team, console: &C
 }
 
 fn terminal_is_a_real_one(tab: &mut ConsoleTab, team: &Team) {
-    tab.open_shell("shop-counter-2");
+    tab.open_shell("shop-counter-node-2");
     tab.enter("sleep 1000");
     tab.press_control('c');
     tab.enter("echo after $((6 * 7))");

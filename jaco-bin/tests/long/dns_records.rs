@@ -78,6 +78,7 @@ fn form(bed: &Bed) -> Knot {
             ("acme_ca", json!(acme.directory_url())),
             ("acme_ca_root", json!(acme.root_file())),
             ("acme_dns", json!([zone])),
+            ("http_addr", json!("[::]:80")),
             ("dns", json!({"forwarders": [acme.resolver()]})),
             (
                 "node_labels",
@@ -205,6 +206,7 @@ fn lost_node_leaves_a_hundred_dual_stack_names() {
     let project = Project::new("hundred").unwrap();
     write_web(&bed, &project, &String::from_iter((0..100).map(route)), 3);
     apply(bed.host(1), &project);
+    bed.host(1).jaco_text(&["dns", "manage", ZONE]).unwrap();
     let await_nodes = |nodes: usize| {
         let count = |lines: &BTreeSet<String>, kind: &str| {
             lines.iter().filter(|line| line.contains(kind)).count()

@@ -8,8 +8,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use jaco_testkit::bed::{Bed, Host, SOON, VolumeDisk, install, poll_ok};
-use jaco_testkit::postgres::query;
+use jaco_testkit::bed::{Bed, Host, SOON, VolumeDisk, install, poll_ok, poll_until};
+use jaco_testkit::postgres::{programs, query};
 use jaco_testkit::postgres_pair::{CommitClient, PORT, await_pair, deploy, push_official_image};
 use jaco_testkit::project::Project;
 use jaco_testkit::soak::Random;
@@ -237,6 +237,36 @@ fn no_fault_loses_a_commit_or_leaves_two_primaries() {
         primaries = pair.check().unwrap();
     }
     assert!(primaries > 1);
+}
+
+#[test]
+#[ignore = "run by `make check NAME=guides`"]
+fn waiting_client_learns_of_a_crash_behind_a_partition() {
+    let pair = FaultedPair::new("pgwaiting", "").unwrap();
+    let hosts = await_pair(&pair.bed).unwrap();
+    let sleepers = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    let await_sleepers = |count: &str| {
+        poll_until(SOON, "the sleeping sessions", || {
+            query(hosts[0], PORT, sleepers).is_ok_and(|found| found.trim() == count)
+        })
+        .unwrap();
+    };
+
+    let mut psql = Command::new(programs().unwrap().join("psql"));
+    let address = format!("host={} port={PORT} user=postgres", hosts[2].address());
+    psql.args([&address, "-c", "SELECT pg_sleep(1000)"])
+        .envs(hosts[2].environment());
+    let mut client = hosts[2].enter(|| psql.spawn()).unwrap().unwrap();
+    await_sleepers("1");
+
+    pair.inject(HostFault::Partition, &hosts, 2).unwrap();
+    pair.inject(HostFault::KilledServer, &hosts, 0).unwrap();
+    await_sleepers("0");
+    pair.bed.heal().unwrap();
+
+    let has_ended = || client.try_wait().unwrap().is_some();
+    poll_until(SOON, "the client's connection ends", has_ended).unwrap();
+    assert!(!client.wait().unwrap().success());
 }
 
 #[test]

@@ -63,6 +63,7 @@ login_expires() { eventually fails 'jaco login' laptop status; }
 remove_ada_from_her_group() { write_accounts former; }
 
 forged_returns_are_refused() {
+    fails 'repeat --oidc' jaco api expose ops.example.com
     local state
     state=$(printf 'A%.0s' {1..43})
     fails 'began in another browser' get "$ops/oidc/callback?code=stolen&state=$state"

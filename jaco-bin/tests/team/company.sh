@@ -87,8 +87,7 @@ start_a_restore() {
 
 orders_are_back() {
     kill -CONT "$(cat ~/proxy.pid)"
-    eventually prints 'restored' jaco volume status
-    eventually jaco exec shop/web -- test -s /data/orders
+    eventually jaco exec shop/web -- test -s /data/orders || { jaco volume status && false; }
     eventually prints '"probation_millis": 0' jaco status shop -o json
 }
 

@@ -65,8 +65,8 @@ variables_are_exact() {
 stop_worker() { jaco stop shop/worker; }
 
 no_shell_is_left() {
-    prints 'sleep 1d' jaco exec shop-counter-2 -- ps
-    eventually omits 'vi /tmp|/bin/sh| sh$' jaco exec shop-counter-2 -- ps
+    prints 'sleep 1d' jaco exec shop-counter-node-2 -- ps
+    eventually omits 'vi /tmp|/bin/sh| sh$' jaco exec shop-counter-node-2 -- ps
 }
 
 losses() {

@@ -124,6 +124,8 @@ before_loss() {
     jaco volume move shop/db --to "$(node_of "${NODES##* }")" || true
     await_standby
     add 1000
+    # A database that is smaller than its log would be copied, not rewound.
+    for number in $(seq 12); do sql -c "CREATE DATABASE filler_$number STRATEGY file_copy"; done
 
     # This client sends nothing while it waits, and the next one has resolved the name only once.
     jaco exec shop/web -- sh -c 'psql -h db -Atc "SELECT inet_server_addr()" postgres >/tmp/address

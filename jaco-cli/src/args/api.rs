@@ -42,7 +42,7 @@ pub(crate) struct ExposeArgs {
     /// Give a group the rights of a token; repeatable, first match counts; with --sso, * is all
     #[arg(long = "group", value_name = "GROUP=TOKEN", requires = "sign_in")]
     pub(crate) groups: Vec<String>,
-    /// Give an email address, or *@DOMAIN, the rights of a token; goes before --group
+    /// Give an email address, or *@DOMAIN, a token's rights; a --group goes between the two
     #[arg(long = "person", value_name = "ADDRESS=TOKEN", requires = "oidc")]
     pub(crate) people: Vec<String>,
     /// Claim in which the provider lists a person's groups

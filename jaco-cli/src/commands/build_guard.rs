@@ -160,6 +160,11 @@ async fn staleness(
         Some("which is newer than this checkout")
     } else if git::lacks(directory, &own.id, &running.id).await {
         Some("which this checkout has not fetched")
+    } else if git::contains(directory, "@{upstream}", &running.id).await
+        && !git::contains(directory, &own.id, &running.id).await
+        && !git::is_shallow(directory).await
+    {
+        Some("which this checkout has not merged")
     } else if own
         .committed_at
         .is_some_and(|own| Some(own) < running.committed_at)
@@ -242,6 +247,20 @@ mod tests {
             let reason = staleness(&shallow, &own, &running).await;
             assert_eq!(reason.is_some(), is_stale, "{offset}");
         }
+    }
+
+    #[tokio::test]
+    async fn checkout_that_has_diverged_from_its_upstream_is_stale() {
+        let folder = tempfile::tempdir().unwrap();
+        let [old, new] = repository(folder.path());
+        run_git(folder.path(), "clone . colleague");
+        let clone = &folder.path().join("colleague");
+
+        run_git(clone, "reset --hard HEAD~");
+        run_git(clone, "commit --allow-empty -m own");
+        let own = SourceCommit::new(run_git(clone, "rev-parse HEAD"), false, None);
+        assert!(staleness(clone, &own, &new).await.is_some());
+        assert_eq!(staleness(clone, &own, &old).await, None);
     }
 
     #[tokio::test]

@@ -73,7 +73,7 @@ pub(crate) async fn run(context: &Context, command: SourceCommand) -> Result<(),
                 waiting,
             };
             with_retries(|| client.sync_source(named(&args.deployment))).await?;
-            follow(context, &client, &args, None).await?
+            require_applied(follow(context, &client, &args, None).await?, &args)?
         }
         SourceCommand::Pause { deployment } => {
             let deployment = deployment_or_local(context, deployment).await?;
@@ -182,13 +182,13 @@ async fn connect(context: &Context, client: &Client, args: ConnectForge) -> Resu
     Ok(())
 }
 
-/// Fails if a pause, a stop or maintenance keeps an approved commit from running.
+/// Fails if a pause, a stop or maintenance keeps the newest commit from running.
 fn require_applied(list: SourceList, args: &FollowedSource) -> Result<SourceList, Failure> {
     let head = list.sources.first().and_then(|row| row.head.as_ref());
 
     match head.filter(|head| head.state == CommitState::Waiting && !args.waiting.is_declined()) {
         Some(head) => Err(Failure::NotConverged(format!(
-            "the commit is approved, but waits: {}",
+            "the commit waits: {}",
             head.reason.as_deref().unwrap_or_default()
         ))),
         None => Ok(list),
@@ -321,8 +321,14 @@ async fn await_poll(
             .pop()
             .ok_or_else(|| Error::invalid("source", "the source was removed"))?;
 
+        // Maintenance or a stop shows as a pause, also after a commit has failed.
+        let head = row.head.as_ref().map(|head| head.state);
+        let is_stuck = matches!(head, Some(CommitState::Failed | CommitState::Held));
         match row.state {
             SourceState::Failing => {
+                return Err(Failure::NotConverged(row.detail.unwrap_or_default()));
+            }
+            SourceState::Paused if is_stuck && !row.is_paused => {
                 return Err(Failure::NotConverged(row.detail.unwrap_or_default()));
             }
             SourceState::Waiting if shown != row.detail => {

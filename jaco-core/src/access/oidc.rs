@@ -135,17 +135,20 @@ impl IdentityProvider {
         };
 
         let groups = texts(claims.get(&self.groups_claim));
-        let as_person = self
-            .people
-            .iter()
-            .find(|(pattern, _)| email.is_some_and(|email| is_address_of(pattern, email)));
+        let as_person = |is_domain: bool| {
+            self.people.iter().find(|(pattern, _)| {
+                pattern.starts_with("*@") == is_domain
+                    && email.is_some_and(|email| is_address_of(pattern, email))
+            })
+        };
         let as_member = || {
             self.groups
                 .iter()
                 .find(|(own, _)| groups.contains(&own.as_str()))
         };
 
-        let (_, token) = as_person.or_else(as_member).ok_or_else(|| {
+        let grant = as_person(false).or_else(as_member);
+        let (_, token) = grant.or_else(|| as_person(true)).ok_or_else(|| {
             let address = email.unwrap_or("no verified address");
             let message = format!(
                 "you have no access; the provider has named {address:.100}, and the groups \

@@ -46,7 +46,7 @@ pub struct IdentityProvider {
     pub session_seconds: u64,
     /// Email addresses, or `*@domain`, each with the token whose rights they get.
     pub people: Vec<(String, Identity)>,
-    /// The same for groups. The first match counts, and people come first.
+    /// The same for groups. The first match counts: of addresses, then groups, then domains.
     pub groups: Vec<(String, Identity)>,
 }
 

@@ -40,7 +40,7 @@ pub struct SyncPair {
     pub update: Option<SwitchRequest>,
     /// The latest failure, until a standby is synchronous.
     pub failure: Option<BackupFailure>,
-    /// The addresses of the primary before the last takeover.
+    /// The addresses of the previous primary.
     pub former_addresses: BTreeSet<Ipv4Addr>,
 }
 

@@ -40,6 +40,10 @@ fn first_matching_address_or_group_gives_the_token() {
             json!({"email": "bo@example.com", "email_verified": "true"}),
             "bo@example.com as staff",
         ),
+        (
+            json!({"email": "bo@example.com", "email_verified": true, "roles": "dev"}),
+            "bo@example.com as developers",
+        ),
         (json!({"roles": ["dev", "ops"]}), "#7 as oncall"),
         (
             json!({"roles": "dev", "preferred_username": "ada@example.com"}),

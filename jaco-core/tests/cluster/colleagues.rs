@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use jaco_core::access::{Author, Rights, Role};
+use jaco_core::cluster::sources::SourceAction;
+use jaco_core::cluster::update_action::UpdateAction;
+use jaco_core::cluster::volume_copies::CopyStep;
+use jaco_core::cluster::volumes::{VolumeAccess, VolumeId};
 use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::cluster::{Command, Proposal};
 use jaco_core::error::{Error, ErrorCode};
@@ -73,7 +77,25 @@ fn lock_stops_the_releases_of_others() {
     let delete = Command::Delete {
         deployment: "shop".into(),
     };
+    let id = VolumeId::new(&"shop".into(), "jaco_shop_db", &"node-1".into());
+    let volume = |access| Command::Volume {
+        id: id.clone(),
+        access,
+    };
+    let sync = Command::SteerSource("shop".into(), SourceAction::Sync);
     for refused in [
+        volume(VolumeAccess::Remove),
+        volume(VolumeAccess::Restore),
+        Command::AdoptVolume(id.clone()),
+        Command::ForgetHostData("shop".into(), "/srv/uploads".to_owned()),
+        Command::VolumeCopies(CopyStep::Begin {
+            deployment: "shop".into(),
+            transfers: Vec::new(),
+        }),
+        Command::SteerUpdate("shop".into(), UpdateAction::Abort),
+        Command::SteerUpdate("shop".into(), UpdateAction::Promote),
+        Command::ApproveCommit("shop".into(), "a".repeat(40)),
+        sync.clone(),
         update.clone(),
         rollback(RollbackScope::Release, None),
         delete,
@@ -88,6 +110,8 @@ fn lock_stops_the_releases_of_others() {
     }
     run_as(&mut cluster, "bob", restart("web")).unwrap();
     run_as(&mut cluster, "ann", update).unwrap();
+    let own_sync = run_as(&mut cluster, "ann", sync).unwrap_err().message;
+    assert!(own_sync.contains("`jaco unlock shop` ends"), "{own_sync}");
 
     run_as(&mut cluster, "bob", unlock(true)).unwrap();
     run_as(&mut cluster, "bob", command("", SHOP)).unwrap();

@@ -185,6 +185,17 @@ fn standby_takes_over_under_the_same_address() {
 }
 
 #[test]
+fn connections_to_a_stopped_primary_are_reset() {
+    let (mut cluster, primary, _) = paired();
+    assert!(cluster.state.former_primaries().is_empty());
+
+    cluster.must(scale("db", 0));
+    cluster.settle();
+    let former = cluster.state.former_primaries();
+    assert!(former.contains(&primary.address().unwrap()));
+}
+
+#[test]
 fn no_client_reaches_a_standby() {
     let (cluster, primary, standby) = paired();
 

@@ -13,7 +13,15 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 use nix::sys::socket::{setsockopt, sockopt};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpSocket, TcpStream};
+
+/// A replica that dies while it is cut off from this node cannot reset its connections, and a
+/// client that waits for a reply sends nothing. A probe draws that reset, or times out.
+const PROBES: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(10))
+    .with_interval(Duration::from_secs(10))
+    .with_retries(9);
 
 /// A failure to read a body.
 pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -39,5 +47,6 @@ pub(super) async fn dial_from(
     let connect = socket.connect(SocketAddr::V4(address));
     let stream = tokio::time::timeout(timeout, connect).await??;
     stream.set_nodelay(true)?;
+    SockRef::from(&stream).set_tcp_keepalive(&PROBES)?;
     Ok(stream)
 }

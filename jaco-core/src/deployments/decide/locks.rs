@@ -1,4 +1,4 @@
-//! Locks a deployment, so that no other identity changes its release, or deletes it.
+//! Locks a deployment, so that no other identity changes its release or its data, or deletes it.
 //!
 //! Scales, restarts and the return from a failed rollout continue, since an incident needs them.
 
@@ -10,7 +10,10 @@ use crate::access::decide::events::record;
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Command, Outcome};
 use crate::cluster::deployment::DeployLock;
+use crate::cluster::sources::SourceAction;
 use crate::cluster::state::ClusterState;
+use crate::cluster::volume_copies::CopyStep;
+use crate::cluster::volumes::VolumeAccess;
 use crate::error::{Error, ErrorKind};
 use crate::id::{DeploymentName, Identity};
 
@@ -19,16 +22,30 @@ const MAX_MESSAGE: usize = 200;
 
 /// Refuses a command that another identity's lock stops.
 pub(crate) fn check(state: &ClusterState, by: &Identity, command: &Command) -> Result<(), Error> {
-    let name = match command {
-        Command::Apply { spec, .. } => &spec.name,
-        Command::GoBack(order) => &order.deployment,
-        Command::Delete { deployment } => deployment,
+    let (name, is_by_source) = match command {
+        Command::Apply { spec, .. } => (&spec.name, false),
+        Command::GoBack(order) => (&order.deployment, false),
+        Command::Delete { deployment }
+        | Command::SteerUpdate(deployment, _)
+        | Command::ForgetHostData(deployment, _)
+        | Command::VolumeCopies(
+            CopyStep::Begin { deployment, .. } | CopyStep::Cancel { deployment, .. },
+        ) => (deployment, false),
+        Command::AdoptVolume(id)
+        | Command::Volume {
+            id,
+            access: VolumeAccess::Restore | VolumeAccess::Remove,
+        } => (&id.deployment, false),
+        // A source deploys with its own identity, also for the holder.
+        Command::SteerSource(deployment, SourceAction::Sync)
+        | Command::ApproveCommit(deployment, _) => (deployment, true),
         _ => return Ok(()),
     };
 
     // All users of the unix socket are one identity, so their lock must stop them too.
+    let stops_holder = is_by_source || by.as_str() == "local";
     match lock_of(state, name) {
-        Some(lock) if lock.holder != *by || by.as_str() == "local" => Err(refusal(name, lock, by)),
+        Some(lock) if lock.holder != *by || stops_holder => Err(refusal(name, lock, by)),
         _ => Ok(()),
     }
 }

@@ -24,6 +24,7 @@ pub(crate) fn expose(
     exposure: &ApiExposure,
 ) -> Applied {
     check_allow_is_kept(state, exposure)?;
+    check_provider_is_kept(state, exposure)?;
     check_groups(exposure)?;
 
     if state.exposure.as_ref() != Some(exposure) {
@@ -78,6 +79,21 @@ fn check_allow_is_kept(state: &ClusterState, new: &ApiExposure) -> Result<(), Er
         current.join(",")
     );
     Err(Error::invalid("allow", message))
+}
+
+/// Keeps an operator who changes another setting from ending all sign-ins, and losing the secret.
+fn check_provider_is_kept(state: &ClusterState, new: &ApiExposure) -> Result<(), Error> {
+    let current = state.exposure.iter().find_map(|own| own.provider.as_ref());
+    let Some(current) = current.filter(|_| new.provider.is_none() && new.sign_on.is_none()) else {
+        return Ok(());
+    };
+
+    let message = format!(
+        "people sign in at {}; repeat --oidc and its flags, which `jaco api status` shows, or \
+         first run `jaco api hide`",
+        current.issuer
+    );
+    Err(Error::invalid("oidc", message))
 }
 
 /// Rejects a group whose rights would come from a session or a git source.

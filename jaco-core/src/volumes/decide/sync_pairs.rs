@@ -132,6 +132,7 @@ fn advance(state: &mut ClusterState, draft: &mut PairDraft) -> bool {
     }
 
     let deployment = Arc::clone(&state.deployments[&draft.deployment]);
+    note_replaced_primary(&deployment, draft);
     review_request(state, &deployment, draft);
     match draft.pair.phase {
         SyncPhase::Resting => {}
@@ -145,6 +146,17 @@ fn advance(state: &mut ClusterState, draft: &mut PairDraft) -> bool {
         follow_transfer(state, draft, id, &transfer);
     }
     draft.pair.phase != SyncPhase::Resting || begin_attempt(state, draft)
+}
+
+/// Records a primary that has gone without a takeover. A node may have missed its resets.
+fn note_replaced_primary(deployment: &Deployment, draft: &mut PairDraft) {
+    let primary = draft.pair.primary.iter();
+    let gone = primary.filter(|primary| !deployment.replicas.contains_key(&primary.id));
+    let addresses = BTreeSet::from_iter(gone.flat_map(|gone| gone.addresses.values().copied()));
+
+    if !addresses.is_subset(&draft.pair.former_addresses) {
+        draft.pair.former_addresses = addresses;
+    }
 }
 
 /// Drops the request of an update that no longer waits, or fails it after too long a wait.

@@ -118,6 +118,8 @@ pub fn members(state: &ClusterState, node: &NodeName) -> Vec<PairMember> {
 pub struct PrimaryWatch {
     /// The phase in which the last checkpoint was written.
     checkpointed_in: Option<SyncPhase>,
+    /// The primary's position when it first saw the standby.
+    connected_at: Option<u64>,
     /// A position after all commits that did not wait for the standby.
     target: Option<u64>,
     /// The standby's position, and the time since which it has owed more.
@@ -217,7 +219,9 @@ impl PrimaryWatch {
         };
 
         let lag = reading.flushed.saturating_sub(standby.flushed);
-        if lag <= JOIN_LAG_BYTES {
+        // A slow disk takes seconds to create the first log file, which commits must not wait for.
+        let has_written = standby.flushed >= *self.connected_at.get_or_insert(reading.flushed);
+        if lag <= JOIN_LAG_BYTES && has_written {
             self.progress_reported_at = None;
             return PairStep::Report(SyncEvent::CaughtUp);
         }
@@ -317,5 +321,34 @@ impl StandbyWatch {
             }
             _ => PairStep::Wait,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commits_do_not_wait_for_a_standby_that_has_written_nothing() {
+        let mut watch = PrimaryWatch::default();
+        let mut joins = |primary: u64, standby: u64| {
+            let reading = PrimaryReading {
+                system: 1,
+                is_waiting: false,
+                flushed: primary,
+                is_flushing: false,
+                standby: Some(StandbyProgress {
+                    flushed: standby,
+                    replayed: standby,
+                }),
+                kept_bytes: 0,
+                free_bytes: 1 << 40,
+            };
+            watch.while_copying(reading, Duration::ZERO) == PairStep::Report(SyncEvent::CaughtUp)
+        };
+
+        assert!(!joins(500, 0));
+        assert!(!joins(600, 0));
+        assert!(joins(700, 600));
     }
 }
