@@ -1,11 +1,9 @@
 //! Signs in at a real OpenID Connect provider, in Chromium and with `jaco login`. The provider and
 //! the commands are in `team/accounts.sh`.
 
-use std::process::Command;
-
-use crate::support::bed;
 use crate::support::console_tab::ConsoleTab;
 use crate::support::team::Team;
+use crate::support::{bed, npm_install};
 
 const SCRIPT: &str = "accounts";
 const PROVIDER_PACKAGE: &str = "oidc-provider@9.18.0";
@@ -14,18 +12,7 @@ const CONSOLE: &str = "https://ops.example.com/";
 #[test]
 fn people_sign_in_with_their_accounts() {
     let team = Team::form(bed("accounts", 1));
-    let installed = Command::new("npm")
-        .args([
-            "install",
-            "--silent",
-            "--ignore-scripts",
-            "--no-audit",
-            PROVIDER_PACKAGE,
-            "--prefix",
-        ])
-        .arg(team.home.dir())
-        .status();
-    assert!(installed.unwrap().success());
+    npm_install(PROVIDER_PACKAGE, team.home.dir());
     team.run(SCRIPT, "prepare");
     let mut tab = ConsoleTab::start(&team.bed);
 

@@ -2,7 +2,6 @@
 //! page at both widths and in both color schemes.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::ensure;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -172,18 +171,7 @@ impl ConsoleTab {
 
 fn download_axe() -> String {
     let folder = TempDir::with_prefix("jaco-axe-").unwrap();
-    let installed = Command::new("npm")
-        .args([
-            "install",
-            "--silent",
-            "--ignore-scripts",
-            "--no-audit",
-            AXE_PACKAGE,
-            "--prefix",
-        ])
-        .arg(folder.path())
-        .status();
-    assert!(installed.expect("npm is installed").success());
+    super::npm_install(AXE_PACKAGE, folder.path());
 
     std::fs::read_to_string(folder.path().join("node_modules/axe-core/axe.min.js")).unwrap()
 }

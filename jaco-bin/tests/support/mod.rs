@@ -195,3 +195,13 @@ pub fn use_test_ca(bed: &Bed) -> &Acme {
     }
     acme
 }
+
+/// Installs a package below `node_modules` of a folder.
+pub fn npm_install(package: &str, folder: &Path) {
+    let installed = Command::new("npm")
+        .args(["install", "--silent", "--ignore-scripts", "--no-audit"])
+        .args([package, "--prefix"])
+        .arg(folder)
+        .status();
+    assert!(installed.expect("npm is installed").success());
+}
