@@ -7,7 +7,7 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::command::{Applied, Observed, Outcome, Proposal};
+use crate::cluster::command::{Applied, Observed, Outcome};
 use crate::cluster::consensus::ConsensusStatus;
 use crate::cluster::deployment::{Deployment, Observation, Phase, Replica, ReplicaState};
 use crate::cluster::node::NodeCondition;
@@ -20,7 +20,7 @@ use crate::cluster::{ClusterState, Command};
 use crate::deployments::view::changes::{Change, changes};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
-use crate::log::decide as apply;
+use crate::log::decide::predict;
 use crate::manifest::bounds;
 use crate::manifest::spec::DeploymentSpec;
 use crate::node::containers::replacement;
@@ -160,6 +160,7 @@ pub fn predict(
     if let Some(command) = &scenario.change {
         if let Command::Apply { spec, .. } = command {
             forecast.notices = stage_notices(state, spec);
+            forecast.notices.extend(lock_notice(state, &spec.name));
             forecast.compare(state, spec);
         }
         let outcome = dry_run.commit(command.clone())?;
@@ -301,6 +302,14 @@ fn short(state: &ClusterState) -> Vec<Shortfall> {
     short.collect()
 }
 
+fn lock_notice(state: &ClusterState, name: &DeploymentName) -> Option<Notice> {
+    let lock = state.deployments.get(name)?.lock.as_ref()?;
+
+    Some(Notice::Condition {
+        problem: format!("{name} is {lock}"),
+    })
+}
+
 fn placed(replica: &Arc<Replica>) -> Placed {
     Placed {
         replica: replica.id.clone(),
@@ -316,10 +325,7 @@ struct DryRun {
 
 impl DryRun {
     fn commit(&mut self, command: Command) -> Applied {
-        self.state = crate::deployments::decide::locks::without_locks(&self.state);
-
-        let proposal = Proposal::trusted(&self.state, self.now, command);
-        apply::decide(&mut self.state, &proposal)
+        predict(&mut self.state, self.now, command)
     }
 
     fn apply_command(&mut self, command: Command) {

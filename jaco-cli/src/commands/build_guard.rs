@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use futures::future::join_all;
+use jaco_client::messages;
 use jaco_core::deployments::rebuilt::kept_images;
 use jaco_core::deployments::view::changes::AppliedRevision;
 use jaco_core::deployments::view::history::History;
@@ -16,6 +17,7 @@ use super::history;
 use super::inputs::{LoadedProject, stored_variables};
 use super::moving::compose;
 use crate::args::ApplyFlags;
+use crate::connection::{client, with_retries};
 use crate::{Context, Failure, git};
 
 /// The deployment and the project from before a build.
@@ -25,7 +27,8 @@ pub(super) struct BuildGuard<'a> {
 }
 
 impl<'a> BuildGuard<'a> {
-    /// Returns `None` if the project has nothing to build, or is invalid.
+    /// Returns `None` if the project has nothing to build, or is invalid. Fails if a lock would
+    /// refuse the deploy after the build.
     pub(super) async fn new(
         context: &Context,
         project: &'a LoadedProject<'a>,
@@ -39,10 +42,13 @@ impl<'a> BuildGuard<'a> {
             return Ok(None);
         };
 
-        Ok(Some(Self {
-            history: history::find(context, spec.name.as_str()).await?,
-            project,
-        }))
+        let history = history::find(context, spec.name.as_str()).await?;
+        if let Some(lock) = history.as_ref().and_then(|history| history.lock.as_ref()) {
+            let client = client(&context.global)?;
+            let own = with_retries(|| client.own_rights(messages::Empty {})).await?;
+            lock.check_deploy(&spec.name, &own.name)?;
+        }
+        Ok(Some(Self { history, project }))
     }
 
     /// Fails after a rollback, a stop, a delete, another deploy or a change of a stored variable.

@@ -237,7 +237,7 @@ pub(crate) fn authorize(state: &ClusterState, proposal: &Proposal) -> Result<Ent
             if need != EntryRequirement::Socket {
                 state.node(node)?;
             }
-            (Identity::new("local"), Rights::every())
+            (Identity::local(), Rights::every())
         }
         (Author::Token(hash), _) => {
             let token = console_logins::authenticate(state, hash, state.clock)?;

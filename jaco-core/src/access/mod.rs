@@ -92,7 +92,7 @@ impl Caller {
     /// Creates the caller for a client of the node's unix socket, which file permissions protect.
     pub fn local(node: NodeName, uid: u32, user: String) -> Self {
         Self {
-            identity: Identity::new("local"),
+            identity: Identity::local(),
             author: Author::Local { node, uid, user },
             rights: Rights::every(),
             write_id: None,

@@ -45,8 +45,8 @@ pub struct Maintenance {
 }
 
 /// The reservation of a deployment's releases by one identity.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DeployLock {
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeployLock {
     pub(crate) holder: Identity,
     pub(crate) message: String,
     pub(crate) since: Timestamp,

@@ -432,7 +432,7 @@ mod tests {
             address_sealed: String::new(),
             added_at: Timestamp(0),
             updated_at: Timestamp(0),
-            by: Identity::new("local"),
+            by: Identity::local(),
             told_at: None,
             paced_until: Timestamp(0),
             failure: None,

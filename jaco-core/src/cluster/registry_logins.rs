@@ -326,7 +326,7 @@ mod tests {
                     username: (*name).to_owned(),
                     password_sealed: String::new(),
                     updated_at: Timestamp(0),
-                    by: Identity::new("local"),
+                    by: Identity::local(),
                 };
                 (RegistryName::parse(name).unwrap(), credential)
             };

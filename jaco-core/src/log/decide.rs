@@ -58,6 +58,7 @@ use crate::manifest::Bundle;
 use crate::manifest::spec::DeploymentSpec;
 use crate::members::decide::{imports, keys, membership, node_findings};
 use crate::network::decide::networks;
+use crate::time::Timestamp;
 use crate::volumes::decide::{
     compose_origin, hooks, host_data, losses, migrations, mounts, names, records, sync_pairs,
     sync_reports, update_data, volume_copies, volumes,
@@ -69,6 +70,21 @@ use crate::volumes::decide::{
 ///
 /// The reason why the author or the state does not allow the command.
 pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
+    decide_with(state, proposal, locks::check)
+}
+
+/// Changes a copy of the state as the command would if its author had every right and lock.
+pub(crate) fn predict(state: &mut ClusterState, at: Timestamp, command: Command) -> Applied {
+    let proposal = Proposal::trusted(state, at, command);
+
+    decide_with(state, &proposal, |_, _, _| Ok(()))
+}
+
+fn decide_with(
+    state: &mut ClusterState,
+    proposal: &Proposal,
+    check_locks: fn(&ClusterState, &Identity, &Command) -> Result<(), Error>,
+) -> Applied {
     let command = proposal.command.plain();
     if state.cluster.is_none() && !matches!(command, Command::ClusterInit(_)) {
         let message = "this node is not part of a cluster yet";
@@ -92,7 +108,7 @@ pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
     }
 
     releases::record_served(&mut next, &caller.rights);
-    locks::check(&next, &caller.identity, command)?;
+    check_locks(&next, &caller.identity, command)?;
     rules::check(&next, &caller, command)?;
     let outcome = run(&mut next, &caller, command)?;
     sync_pairs::update(&mut next);
@@ -117,7 +133,7 @@ pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
 /// Adds the local user's uid and name to the audit events of the current entry.
 fn add_local_user(state: &mut ClusterState, uid: u32, user: &str) {
     state.audit.change_since(state.index, |event| {
-        if event.identity.as_str() == "local" {
+        if event.identity.is_local() {
             event.payload.insert("uid".to_owned(), uid.to_string());
             event.payload.insert("user".to_owned(), user.to_owned());
         }

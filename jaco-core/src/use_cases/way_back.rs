@@ -2,7 +2,6 @@
 
 use super::revisions::commit_revision;
 use crate::access::{Caller, Role};
-use crate::cluster::command::Proposal;
 use crate::cluster::way_back::{RollbackOrder, RollbackTarget};
 use crate::cluster::{ClusterState, Command};
 use crate::deployments::previews;
@@ -11,7 +10,7 @@ use crate::deployments::view::changes::AppliedRevision;
 use crate::deployments::way_back::plan::{RollbackPlan, describe};
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
-use crate::log::decide;
+use crate::log::decide::predict;
 use crate::ports::ControlPlane;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
 use crate::volumes::snapshots::SnapshotChoice;
@@ -22,13 +21,12 @@ use crate::volumes::snapshots::SnapshotChoice;
 ///
 /// Those of [`roll_back`].
 pub fn plan(state: &ClusterState, order: &RollbackOrder) -> Result<RollbackPlan, Error> {
-    let command = Command::go_back(order.clone());
-    let proposal = Proposal::trusted(state, state.clock, command);
-
     let plan = describe(state, order)?;
-    decide(
-        &mut crate::deployments::decide::locks::without_locks(state),
-        &proposal,
+
+    predict(
+        &mut state.clone(),
+        state.clock,
+        Command::go_back(order.clone()),
     )?;
     Ok(plan)
 }

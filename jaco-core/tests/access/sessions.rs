@@ -261,3 +261,27 @@ fn repeated_refusal_is_audited_once() {
     assert!(refuse(&cluster, "blog").is_none());
     assert!(refuse(&cluster, "shop").is_some());
 }
+
+#[test]
+fn admin_ends_all_sessions_of_a_person_by_name() {
+    let mut cluster = shared();
+    sign_in(&mut cluster, "blog", "person");
+    let is_listed = |cluster: &Cluster| {
+        let mut rows = tokens(&cluster.state).tokens.into_iter();
+        rows.any(|row| row.name.as_str() == "person (via blog)")
+    };
+    let revoke = Command::TokenRevoke {
+        name: "person".into(),
+        force: false,
+    };
+
+    commit(
+        &mut cluster,
+        Author::Token("shop".to_owned()),
+        revoke.clone(),
+    )
+    .unwrap_err();
+    assert!(is_listed(&cluster));
+    cluster.must(revoke);
+    assert!(!is_listed(&cluster));
+}

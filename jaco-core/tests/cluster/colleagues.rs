@@ -11,6 +11,7 @@ use jaco_core::cluster::way_back::RollbackScope;
 use jaco_core::cluster::{Command, Proposal};
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::id::Identity;
+use jaco_core::manifest::spec::FileKind;
 use jaco_testkit::builders::Cluster;
 
 use crate::support::shop::{apply, command, refusal, replicas, restart, rollback, running, scale};
@@ -115,6 +116,30 @@ fn lock_stops_the_releases_of_others() {
 
     run_as(&mut cluster, "bob", unlock(true)).unwrap();
     run_as(&mut cluster, "bob", command("", SHOP)).unwrap();
+}
+
+#[test]
+fn lock_stops_a_new_version_of_a_secret_in_use() {
+    let mut cluster = with_tokens();
+    let set = |name: &str, hash: &str| Command::FileSet {
+        kind: FileKind::Secret,
+        name: name.to_owned(),
+        hash: hash.repeat(64),
+        size: 1,
+    };
+    cluster.must(set("key", "a"));
+    let compose = SHOP.replace("'web:1'", "'web:1', secrets: [key]");
+    apply(
+        &mut cluster,
+        "",
+        &format!("{compose}secrets: {{key: {{external: true}}}}"),
+    );
+    run_as(&mut cluster, "ann", lock()).unwrap();
+
+    let refused = run_as(&mut cluster, "bob", set("key", "b")).unwrap_err();
+    assert!(refused.message.contains("locked by ann"), "{refused}");
+    run_as(&mut cluster, "bob", set("other", "b")).unwrap();
+    run_as(&mut cluster, "ann", set("key", "b")).unwrap();
 }
 
 #[test]

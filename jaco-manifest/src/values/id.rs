@@ -137,6 +137,21 @@ impl Identity {
     pub fn system() -> Self {
         Self::new("system")
     }
+
+    /// Returns the identity that all users of a node's unix socket share.
+    pub fn local() -> Self {
+        Self::new("local")
+    }
+
+    /// Returns true for the users of a node's unix socket.
+    pub fn is_local(&self) -> bool {
+        *self == Self::local()
+    }
+
+    /// Returns true for a session of this person, whichever token has issued it.
+    pub fn is_session_of(&self, person: &Self) -> bool {
+        *self == Self::of_session(person.as_str(), &self.origin())
+    }
 }
 
 /// Maximum length of the name in a `jaco.yaml`.

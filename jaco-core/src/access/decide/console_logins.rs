@@ -187,11 +187,6 @@ pub(crate) fn log_out(state: &mut ClusterState, hash: &str) -> Applied {
     Ok(Outcome::Done)
 }
 
-/// Returns true if a link with this name can still be opened.
-pub(super) fn has_link(state: &ClusterState, name: &Identity) -> bool {
-    state.open_links().any(|link| link.identity == *name)
-}
-
 fn end(state: &mut ClusterState, hash: &str) {
     if let Some(session) = state.logins.remove(hash).and_then(|login| login.session) {
         state.tokens.remove(&session.token_hash);

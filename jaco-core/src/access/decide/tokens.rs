@@ -153,7 +153,12 @@ pub(crate) fn revoke(
 ) -> Applied {
     let now = state.clock;
     let hash = state.active_token(name).map(|(hash, _)| hash.clone());
-    let exists = hash.is_some() || console_logins::has_link(state, name);
+    // An admin can name a person without the token that has issued the session.
+    let is_named = |identity: &Identity| {
+        identity == name || caller.rights.role == Role::Admin && identity.is_session_of(name)
+    };
+    let exists = state.open_links().any(|link| is_named(&link.identity))
+        || (state.tokens.values()).any(|token| token.is_active(now) && is_named(&token.identity));
     if !exists {
         let message = format!("no active token is named \"{name}\"");
         return Err(Error::new(ErrorCode::TokenInvalid, message).with("name", name));
@@ -166,7 +171,7 @@ pub(crate) fn revoke(
     if let Some(token) = hash.and_then(|hash| state.tokens.get_mut(&hash)) {
         token.revoked_at = Some(now);
     }
-    console_logins::end_where(state, |login| login.identity == *name);
+    console_logins::end_where(state, |login| is_named(&login.identity));
 
     let payload: &[(&str, &dyn std::fmt::Display)] = &[("name", name)];
     record(state, &caller.identity, EventType::TokenRevoke, payload);
@@ -187,7 +192,7 @@ pub(crate) fn record_refusal(state: &mut ClusterState, refused: &RefusedCall) ->
 
 /// Revokes every active operator token, and deletes the join tokens.
 pub(crate) fn revoke_all(state: &mut ClusterState) {
-    let (now, local) = (state.clock, Identity::new("local"));
+    let (now, local) = (state.clock, Identity::local());
     for (hash, mut token) in state.tokens.clone() {
         if token.is_active(now) {
             record(

@@ -6,10 +6,13 @@ use std::sync::Arc;
 
 use super::deploy::live;
 use super::source_drift;
+use crate::access::Role;
 use crate::access::decide::events::record;
+use crate::access::entry::{EntryRequirement, need};
 use crate::cluster::audit::EventType;
 use crate::cluster::command::{Applied, Command, Outcome};
 use crate::cluster::deployment::DeployLock;
+use crate::cluster::queries::file_users;
 use crate::cluster::sources::SourceAction;
 use crate::cluster::state::ClusterState;
 use crate::cluster::volume_copies::CopyStep;
@@ -20,33 +23,65 @@ use crate::id::{DeploymentName, Identity};
 /// Maximum length of the message, in bytes.
 const MAX_MESSAGE: usize = 200;
 
-/// Refuses a command that another identity's lock stops.
+/// Refuses a command that a lock stops. That is each one that needs the role `deploy`, unless it is
+/// listed as an exception, so that a new command cannot pass a lock by mistake.
 pub(crate) fn check(state: &ClusterState, by: &Identity, command: &Command) -> Result<(), Error> {
-    let (name, is_by_source) = match command {
-        Command::Apply { spec, .. } => (&spec.name, false),
-        Command::GoBack(order) => (&order.deployment, false),
-        Command::Delete { deployment }
-        | Command::SteerUpdate(deployment, _)
-        | Command::ForgetHostData(deployment, _)
-        | Command::VolumeCopies(
-            CopyStep::Begin { deployment, .. } | CopyStep::Cancel { deployment, .. },
-        ) => (deployment, false),
-        Command::AdoptVolume(id)
-        | Command::Volume {
-            id,
-            access: VolumeAccess::Restore | VolumeAccess::Remove,
-        } => (&id.deployment, false),
-        // A source deploys with its own identity, also for the holder.
-        Command::SteerSource(deployment, SourceAction::Sync)
-        | Command::ApproveCommit(deployment, _) => (deployment, true),
-        _ => return Ok(()),
+    let changed = match (command, need(command)) {
+        (Command::FileSet { kind, name, .. }, _) => file_users::users(state, *kind, name),
+        (Command::GoBack(order), _) => vec![order.deployment.clone()],
+        (_, EntryRequirement::Role(Role::Deploy, Some(name))) if !passes_lock(command) => {
+            vec![name.clone()]
+        }
+        _ => Vec::new(),
     };
+    // A source deploys with its own identity, also for the holder.
+    let is_by_source = matches!(
+        command,
+        Command::SteerSource(..) | Command::ApproveCommit(..)
+    );
 
-    // All users of the unix socket are one identity, so their lock must stop them too.
-    let stops_holder = is_by_source || by.as_str() == "local";
-    match lock_of(state, name) {
-        Some(lock) if lock.holder != *by || stops_holder => Err(refusal(name, lock, by)),
-        _ => Ok(()),
+    changed
+        .iter()
+        .try_for_each(|name| match lock_of(state, name) {
+            Some(lock) if is_by_source => Err(refusal(name, lock, by)),
+            Some(lock) => lock.check_deploy(name, by),
+            None => Ok(()),
+        })
+}
+
+/// Returns true for a command that changes neither the release nor the data by itself.
+fn passes_lock(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Lock(..)
+            | Command::Unlock { .. }
+            | Command::ShowSecrets { .. }
+            | Command::SetVariables { .. }
+            | Command::SteerSource(_, SourceAction::Pause | SourceAction::Resume)
+            | Command::Exec { .. }
+            | Command::OneOff { .. }
+            | Command::RunNow { .. }
+            | Command::VolumeCopies(CopyStep::Request { .. })
+            | Command::VolumeHeld { .. }
+            | Command::Volume {
+                access: VolumeAccess::Backup,
+                ..
+            }
+    )
+}
+
+impl DeployLock {
+    /// Checks that the lock of the deployment `name` lets an identity deploy.
+    ///
+    /// # Errors
+    ///
+    /// `validation_failed`, with the holder and the message.
+    pub fn check_deploy(&self, name: &DeploymentName, by: &Identity) -> Result<(), Error> {
+        // All users of the unix socket are one identity, so their lock must stop them too.
+        if self.holder != *by || by.is_local() {
+            return Err(refusal(name, self, by));
+        }
+        Ok(())
     }
 }
 
@@ -112,18 +147,6 @@ pub(crate) fn unlock(
         &[("deployment", name), ("holder", &lock.holder)],
     );
     Ok(Outcome::Done)
-}
-
-/// Returns a state on which a prediction can run, whichever identity it is for.
-pub(crate) fn without_locks(state: &ClusterState) -> ClusterState {
-    let mut unlocked = state.clone();
-
-    for (name, deployment) in &state.deployments {
-        if deployment.lock.is_some() {
-            Arc::make_mut(&mut unlocked.deployments[name]).lock = None;
-        }
-    }
-    unlocked
 }
 
 fn lock_of<'s>(state: &'s ClusterState, name: &DeploymentName) -> Option<&'s DeployLock> {

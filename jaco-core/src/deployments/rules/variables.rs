@@ -241,7 +241,7 @@ fn rights_at(state: &ClusterState, identity: &Identity, at: Timestamp) -> Option
             ..rights_at(state, &issuer, at)?
         });
     }
-    if identity.as_str() == "local" {
+    if identity.is_local() {
         return Some(Rights::every());
     }
 

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::ClusterState;
-use crate::cluster::deployment::{Deployment, Revision, RevisionCause};
+use crate::cluster::deployment::{DeployLock, Deployment, Revision, RevisionCause};
 use crate::cluster::update::HookRun;
 use crate::deployments::way_back::target::default_target;
 use crate::error::Error;
@@ -51,6 +51,9 @@ pub struct History {
     /// The number of replicas that each stopped service had.
     #[serde(default)]
     pub stopped: BTreeMap<ServiceName, u32>,
+    /// The lock of `jaco lock`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<DeployLock>,
 }
 
 impl History {
@@ -201,6 +204,7 @@ pub fn history(state: &ClusterState, name: &DeploymentName) -> Result<History, E
             .collect(),
         served: deployment.served_releases().into_keys().collect(),
         previous: default_target(state, name),
+        lock: deployment.lock.clone(),
         stopped: sizes
             .into_iter()
             .map(|(name, size)| (name, size.before))

@@ -52,11 +52,22 @@ pub(super) fn finished(
         && verdict.serving != ServingState::Down
         && now.since(state.clock) >= Duration::from_millis(verdict.probation_millis);
 
+    // Later scales and restarts belong to the same release, and may be someone else's.
+    let begun_at = deployment
+        .releases()
+        .into_iter()
+        .rev()
+        .take_while(|(_, earlier)| earlier.release == record.release)
+        .last();
+    let first = begun_at.and_then(|(number, _)| deployment.revisions.get(&number));
+
     has_succeeded.then(|| FinishedDeploy {
         deployment: deployment.name.clone(),
         release: record.release,
         revision: deployment.current,
-        by: deployment.revision().identity.clone(),
+        by: first
+            .map_or(&deployment.revision().identity, |first| &first.identity)
+            .clone(),
         is_rollback: record.entry == ReleaseEntry::RolledBack,
         commit: deployment.revision().bundle.facts.commit.clone(),
     })

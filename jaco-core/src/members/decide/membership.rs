@@ -414,7 +414,7 @@ pub(crate) fn replace_all(state: &mut ClusterState, node: &NewNode) -> Result<u6
     let member = admit(state, node, pool)?;
     losses::expect_on(state, &before, &node.name);
 
-    let (local, kind) = (Identity::new("local"), EventType::RestoreCompleted);
+    let (local, kind) = (Identity::local(), EventType::RestoreCompleted);
     let names: Vec<&str> = former.iter().map(|node| node.name.as_str()).collect();
     let payload: &[(&str, &dyn std::fmt::Display)] =
         &[("node", &node.name), ("former_nodes", &names.join(", "))];

@@ -121,7 +121,7 @@ export function scale(deployment, { service, wanted, data_per_replica: isSplit }
       ? "Each replica has its own volume, and new volumes start empty. Clients reach all replicas "
         + "under the same name, so a database would return different data from each."
       : "The replica count is kept until the deployment is applied with a different count. "
-        + "Replicas share the named volumes of their service, which damages a database.",
+        + "If the service has named volumes, its replicas share them, which damages a database.",
     verb: "Scale",
     fields: [["Replicas", "input", {
       type: "number", min: 0, max: 1000, value: wanted, required: true,

@@ -3,6 +3,13 @@
 import { redraw, send, want } from "./data.js";
 import { button, h } from "./dom.js";
 
+const WANTED_PAGE = "wanted-page";
+
+// A provider returns the browser to the overview, so the tab remembers the page that it asked for.
+const wantedPage = sessionStorage.getItem(WANTED_PAGE);
+sessionStorage.removeItem(WANTED_PAGE);
+if (wantedPage && !location.hash) history.replaceState(null, "", wantedPage);
+
 let refusal = null;
 addEventListener("hashchange", () => { refusal = null; });
 
@@ -23,7 +30,11 @@ export function signedOut() {
   return h("section", { class: "gate" },
     h("h1", null, "You are not signed in"),
     session().sign_on &&
-      h("a", { class: "button", href: session().sign_on }, "Sign in with your account"),
+      h("a", {
+        class: "button",
+        href: session().sign_on,
+        onclick: () => sessionStorage.setItem(WANTED_PAGE, location.hash),
+      }, "Sign in with your account"),
     h("p", null, "A colleague can create a link for you with ",
       h("code", null, "jaco console --link"), "."));
 }
