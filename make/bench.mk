@@ -2,7 +2,7 @@
 
 #: Time from apply to running containers, compared with Docker Swarm
 bench/apply: deps release
-#: A rolling update of three replicas, compared with Docker Swarm
+#: Rolling updates of 3 and 30 replicas, compared with Docker Swarm
 bench/rollout: deps release
 #: A published TCP port, compared with docker run -p and HAProxy
 bench/ports: deps release
@@ -12,9 +12,15 @@ bench/push: deps release
 bench/mesh: deps release
 #: Applies, false alarms and elections between distant hosts (8 min)
 bench/slow-links: deps release
+#: Every everyday command and console document, at two sizes
+bench/commands: deps release
+#: Small commands compared with docker compose, an export, and the daemons at rest
+bench/everyday: deps release $(JACO_COMPOSE)
+#: From an edit of a Django app to its new page, compared with docker compose
+bench/edit: apps-root release $(JACO_COMPOSE)
 
-bench/apply bench/rollout bench/ports bench/push bench/mesh bench/slow-links:
-	@JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) $(@F)
+$(addprefix bench/,apply rollout ports push mesh slow-links commands everyday edit):
+	@JACO_COMPOSE=$(JACO_COMPOSE) JACO_BIN_DIR=$(CURDIR)/$(RELEASE) $(BENCH) $(@F)
 
 #: Run the benchmarks of the core
 bench/core:

@@ -9,6 +9,8 @@ use anyhow::{Context, Result};
 use jaco_testkit::bed::{Bed, Host, cluster_status, poll_ok, poll_until};
 use serde_json::Value;
 
+use crate::peer::processor_times;
+
 /// The timeout of every wait for a cluster.
 pub const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -164,4 +166,24 @@ pub fn alarms(bed: &Bed) -> Result<[usize; 2]> {
     }
     let events = ["became leader", r#""condition":"Unreachable""#];
     Ok(events.map(|event| logs.matches(event).count()))
+}
+
+/// Returns the processor time that a host's daemon has used.
+///
+/// # Errors
+///
+/// Fails if the daemon has exited.
+pub fn processor_time(host: &Host) -> Result<Duration> {
+    let pid = host.daemon().pid().context("a daemon has exited")?;
+
+    Ok(processor_times(pid.try_into()?)?.into_iter().sum())
+}
+
+/// Returns the processor time that all daemons have used.
+///
+/// # Errors
+///
+/// Fails if one has exited.
+pub fn daemon_time(bed: &Bed) -> Result<Duration> {
+    bed.hosts().iter().map(processor_time).sum()
 }

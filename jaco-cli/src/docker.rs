@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
 use jaco_client::saved_image::{SavedImage, temporary_file};
 use jaco_core::cluster::builds::BuildTrace;
@@ -13,24 +13,34 @@ use jaco_core::images::layers::{ImageOffer, LayeredImage};
 use jaco_core::manifest::Build;
 use jaco_core::ports::container_runtime::Archive;
 use serde_json::Value;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
 
 use crate::build_context::BuildContext;
 use crate::{Failure, archive};
 
+/// The use of the terminal by a push.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PushOutput {
+    Alone,
+    /// The next build redraws the screen, so the push shows no progress.
+    NextToBuild,
+}
+
 /// Builds an image and tags it as `name`. Docker prints its progress to standard error.
-pub(crate) fn build(
+pub(crate) async fn build(
     build: &Build,
     files: Option<&BuildContext>,
     options: &BuildOptions,
     name: &str,
-) -> Result<Option<BuildTrace>, Failure> {
+) -> Result<(LayeredImage, Option<BuildTrace>), Failure> {
     let folder = tempfile::tempdir()
         .map_err(|error| failed(format!("cannot create a temporary folder: {error}")))?;
     let metadata = folder.path().join("metadata.json");
 
     let mut docker = Command::new("docker");
     docker.env(NO_ATTESTATIONS, "1").envs(options.environment());
-    let uses_buildx = has_buildx();
+    let uses_buildx = has_buildx().await;
     if uses_buildx {
         // Only `docker buildx build` uses the selected builder, which most exports of a cache need.
         docker.args(options.exports_cache().then_some("buildx"));
@@ -64,25 +74,33 @@ pub(crate) fn build(
         .filter(|_| uses_buildx)
         .and_then(|files| files.link_in(folder.path()));
     docker.arg(link.as_deref().unwrap_or(Path::new(&build.context)));
-    run(docker, build.dockerfile_inline.as_deref())?;
+    run(docker, build.dockerfile_inline.as_deref()).await?;
 
     let metadata = std::fs::read(metadata).unwrap_or_default();
-    Ok(BuildTrace::parse(&metadata, &inspection(name)?.stdout))
+    let output = inspection(name).await?;
+    Ok((
+        describe(name, &output)?,
+        BuildTrace::parse(&metadata, &output.stdout),
+    ))
 }
 
-fn inspection(name: &str) -> Result<Output, Failure> {
+async fn inspection(name: &str) -> Result<Output, Failure> {
     let mut docker = Command::new("docker");
 
     docker
         .args(["image", "inspect", "--", name])
         .output()
+        .await
         .map_err(|error| missing(&error))
 }
 
-fn has_buildx() -> bool {
+async fn has_buildx() -> bool {
     let is_off =
         std::env::var("DOCKER_BUILDKIT").is_ok_and(|value| ["0", "false"].contains(&&*value));
-    let version = Command::new("docker").args(["buildx", "version"]).output();
+    let version = Command::new("docker")
+        .args(["buildx", "version"])
+        .output()
+        .await;
 
     // Podman answers this command too, but lacks the flags.
     !is_off && version.is_ok_and(|version| version.stdout.starts_with(b"github.com/docker/buildx"))
@@ -102,22 +120,26 @@ fn without_inherited_value(flag: &str) -> String {
 }
 
 /// Removes one of several names of an image. A name that stays does no harm.
-pub(crate) fn untag(name: &str) {
-    let _ = Command::new("docker").args(["image", "rm", name]).output();
+pub(crate) async fn untag(name: &str) {
+    let _ = Command::new("docker")
+        .args(["image", "rm", name])
+        .output()
+        .await;
 }
 
 /// Tags `image` as `name`.
-pub(crate) fn tag(image: &str, name: &str) -> Result<(), Failure> {
+pub(crate) async fn tag(image: &str, name: &str) -> Result<(), Failure> {
     let mut docker = Command::new("docker");
     docker.args(["tag", image, name]);
-    run(docker, None)
+    run(docker, None).await
 }
 
 /// Pushes an image to its registry, using the local Docker login.
-pub(crate) fn publish(name: &str) -> Result<(), Failure> {
+pub(crate) async fn publish(name: &str, output: PushOutput) -> Result<(), Failure> {
     let mut docker = Command::new("docker");
-    docker.args(["push", name]);
-    run(docker, None).map_err(|_| {
+    let quiet = (output == PushOutput::NextToBuild).then_some("--quiet");
+    docker.arg("push").args(quiet).arg(name);
+    run(docker, None).await.map_err(|_| {
         failed(format!(
             "cannot push {name}: see above; to send the build straight to the nodes, remove the \
              registry from `image`; to run the registry's own image, pass --no-build, and to \
@@ -127,9 +149,11 @@ pub(crate) fn publish(name: &str) -> Result<(), Failure> {
 }
 
 /// Describes a local image.
-pub(crate) fn inspect(name: &str) -> Result<LayeredImage, Failure> {
-    let output = inspection(name)?;
+pub(crate) async fn inspect(name: &str) -> Result<LayeredImage, Failure> {
+    describe(name, &inspection(name).await?)
+}
 
+fn describe(name: &str, output: &Output) -> Result<LayeredImage, Failure> {
     let images: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     let image = &images[0];
     let Some(id) = image["Id"].as_str() else {
@@ -158,7 +182,7 @@ pub(crate) async fn save_layers(offer: &ImageOffer) -> Result<SavedImage, Failur
     let unusable = |error| failed(format!("cannot export {name}: {error}"));
     let file = temporary_file().map_err(unusable)?;
 
-    let mut docker = tokio::process::Command::new("docker");
+    let mut docker = Command::new("docker");
     docker
         .args(["save", &name])
         .stdout(file.try_clone().map_err(unusable)?);
@@ -173,7 +197,7 @@ pub(crate) async fn save_layers(offer: &ImageOffer) -> Result<SavedImage, Failur
 
 /// Exports an image as an archive.
 pub(crate) fn save(name: &str) -> Result<Box<dyn Archive>, Failure> {
-    let mut docker = Command::new("docker");
+    let mut docker = std::process::Command::new("docker");
     docker.args(["save", name]).stdout(Stdio::piped());
     let mut child = docker.spawn().map_err(|error| missing(&error))?;
     let mut stdout = child.stdout.take().expect("stdout was configured as piped");
@@ -192,7 +216,7 @@ pub(crate) fn save(name: &str) -> Result<Box<dyn Archive>, Failure> {
     }))
 }
 
-fn run(mut docker: Command, input: Option<&str>) -> Result<(), Failure> {
+async fn run(mut docker: Command, input: Option<&str>) -> Result<(), Failure> {
     // Keep standard output free for our own output.
     let mut child = docker
         .stdout(io::stderr())
@@ -200,14 +224,15 @@ fn run(mut docker: Command, input: Option<&str>) -> Result<(), Failure> {
         .map_err(|error| missing(&error))?;
     if let (Some(input), Some(mut stdin)) = (input, child.stdin.take()) {
         // Ignore write errors: a builder that stops reading reports its own error.
-        let _ = io::Write::write_all(&mut stdin, input.as_bytes());
+        let _ = stdin.write_all(input.as_bytes()).await;
     }
 
-    let status = child.wait().map_err(|error| missing(&error))?;
+    let status = child.wait().await.map_err(|error| missing(&error))?;
     if status.success() {
         Ok(())
     } else {
         let command = docker
+            .as_std()
             .get_args()
             .find(|word| *word != "buildx")
             .unwrap_or_default()

@@ -20,7 +20,7 @@ use crate::cluster::{ClusterState, Command};
 use crate::deployments::view::changes::{Change, changes};
 use crate::error::{Error, ErrorCode};
 use crate::id::{DeploymentName, NodeName, ReplicaId, ServiceName};
-use crate::log::decide::predict;
+use crate::log::decide::decide_trusted;
 use crate::manifest::bounds;
 use crate::manifest::spec::DeploymentSpec;
 use crate::node::containers::replacement;
@@ -325,7 +325,7 @@ struct DryRun {
 
 impl DryRun {
     fn commit(&mut self, command: Command) -> Applied {
-        predict(&mut self.state, self.now, command)
+        decide_trusted(&mut self.state, self.now, command)
     }
 
     fn apply_command(&mut self, command: Command) {

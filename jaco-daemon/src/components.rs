@@ -89,7 +89,7 @@ impl NodeComponents {
             directory: config.data_dir.join(STANDBY_DIR),
             disk: Arc::clone(&daemon.disk),
             used_at: Default::default(),
-            exporting: Default::default(),
+            exports: Default::default(),
         });
         let (volumes, locks) = open_volumes(
             config,

@@ -141,6 +141,10 @@ impl Consensus for LastState {
         std::future::pending::<()>().await;
     }
 
+    async fn elected_after(&self, _: u64) {
+        std::future::pending::<()>().await;
+    }
+
     fn status(&self) -> ConsensusStatus {
         ConsensusStatus::default()
     }

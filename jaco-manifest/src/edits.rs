@@ -408,19 +408,12 @@ impl Bundle {
             .collect()
     }
 
-    /// Returns the services that leave the pace of their rollouts to JACO. A spec cannot show this,
-    /// since it has the defaults filled in.
-    pub fn unpaced_services(&self) -> BTreeSet<ServiceName> {
+    /// Returns the services whose `config`, such as `update_config`, leaves the pace to JACO. A
+    /// spec cannot show this, since it has the defaults filled in.
+    pub fn unpaced_services(&self, config: &str) -> BTreeSet<ServiceName> {
         let document = self.document();
-        let sets = |service: &YamlNode, key| {
-            Some(
-                service
-                    .get("deploy")?
-                    .get("update_config")?
-                    .get(key)
-                    .is_some(),
-            )
-        };
+        let sets =
+            |service: &YamlNode, key| Some(service.get("deploy")?.get(config)?.get(key).is_some());
 
         document
             .iter()

@@ -18,7 +18,7 @@ impl<'a> DaemonInput<'a> {
     pub(crate) fn new(calls: &'a dyn FileCalls, request: &JobRequest) -> Self {
         Self {
             calls,
-            path: format!("{}/{}/stream", request.deployment, request.volume),
+            path: request.stream_path(),
             chunk: Cursor::default(),
         }
     }

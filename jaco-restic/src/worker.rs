@@ -5,6 +5,7 @@ use std::io::Read;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use jaco_core::ports::volume_copies::FileCall;
 use jaco_core::ports::volume_worker::{
     JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
 };
@@ -96,6 +97,7 @@ impl Worker {
                 self.restore(request, id)?.prepare(&place)?;
                 place.switch(id, &self.warnings)?;
             }
+            WorkerJob::Export(id) => self.export(request, id)?,
             WorkerJob::Compare(id) => self.restore(request, id)?.compare(&self.place(request))?,
             WorkerJob::Deployment(id) => outcome.deployment = self.open(request)?.deployment(id)?,
             WorkerJob::RequireRepository => {
@@ -172,6 +174,19 @@ impl Worker {
             return Ok(());
         }
         self.restore(request, id)?.prepare(&place)
+    }
+
+    fn export(&self, request: &JobRequest, id: &str) -> JobResult<()> {
+        // An archive has the owners that containers see.
+        let snapshot = Restore::load(self.open(request)?, id, RootIds::default(), &self.warnings)?;
+
+        snapshot.export(|part| {
+            let sent = self
+                .calls
+                .call(FileCall::Write(request.stream_path()), part);
+            sent.map(drop)
+                .map_err(|_| JobFailure::other("the export was interrupted"))
+        })
     }
 
     fn folder(&self, request: &JobRequest) -> RepositoryFolder {

@@ -27,6 +27,7 @@ use super::lineage::ForkMarker;
 use super::log_store::LogStore;
 use super::network::Peers;
 use super::state_machine::{LogProgress, StateMachine};
+use super::term::ObservedTerm;
 use super::types::{RaftPeer, RaftRecord, Types};
 use crate::transport::connect;
 use crate::transport::proto::internal::{Frame, Proposed};
@@ -55,8 +56,7 @@ pub(super) struct RaftShared {
     pub(super) progress: watch::Receiver<LogProgress>,
     /// The commands that wait for the leader's next batch.
     pub(super) queue: mpsc::UnboundedSender<QueuedWrite>,
-    /// The most recently observed term, and the time at which it was first observed.
-    pub(super) term_began: parking_lot::Mutex<(u64, std::time::Instant)>,
+    pub(super) term: parking_lot::Mutex<ObservedTerm>,
     /// The index of the last entry that was in the log when this process started.
     pub(super) last_index_at_start: u64,
     pub(super) log: LogStore,
@@ -111,7 +111,7 @@ impl RaftShared {
             applied: metrics.last_applied.map_or(0, |id| id.index()),
             voters: membership.voter_ids().collect(),
             learners: membership.membership().non_write_voter_ids().collect(),
-            followers: followers(&metrics, self.me, self.term_age(&metrics)),
+            followers: followers(&metrics, self.me, &self.observe_term(&metrics)),
             awaits_upgrade: self.awaits_upgrade(),
         }
     }
@@ -189,13 +189,31 @@ impl RaftShared {
         }
     }
 
-    /// Returns the time since this member first observed the current term.
-    fn term_age(&self, metrics: &RaftMetrics<Types>) -> Duration {
-        let mut began = self.term_began.lock();
-        if began.0 != metrics.current_term {
-            *began = (metrics.current_term, std::time::Instant::now());
+    fn observe_term(&self, metrics: &RaftMetrics<Types>) -> ObservedTerm {
+        let mut term = self.term.lock();
+        term.observe(
+            metrics.current_term,
+            metrics.current_leader,
+            self.leader_silent_for(),
+        );
+        *term
+    }
+
+    /// Waits until this member leads in a term after `term`. Returns false if raft has stopped.
+    pub(super) async fn elected_after(&self, term: u64) -> bool {
+        let mut metrics = self.raft.metrics();
+
+        loop {
+            {
+                let now = metrics.borrow_watched();
+                if now.current_leader == Some(self.me) && now.current_term > term {
+                    return true;
+                }
+            }
+            if metrics.changed().await.is_err() {
+                return false;
+            }
         }
-        began.1.elapsed()
     }
 
     /// Commits a command as the leader. Fails as soon as the quorum is lost.
@@ -388,8 +406,8 @@ impl RaftShared {
     pub(super) async fn follow_leader(self: Arc<Self>) {
         let mut metrics = self.raft.metrics();
         loop {
+            self.observe_term(&self.metrics());
             let _ = self.leader();
-            self.term_age(&self.metrics());
             let changed = tokio::time::timeout(Duration::from_millis(500), metrics.changed());
             if matches!(changed.await, Ok(Err(_))) {
                 return;
@@ -605,6 +623,13 @@ impl Consensus for RaftConsensus {
         Arc::clone(&self.shared.state.borrow())
     }
 
+    async fn elected_after(&self, term: u64) {
+        // After a fork or a shutdown, returning would make the loops spin.
+        if !self.shared.elected_after(term).await || self.shared.is_forked() {
+            std::future::pending::<()>().await;
+        }
+    }
+
     async fn applied_after(&self, index: u64) {
         let mut states = self.shared.state.clone();
         if states.wait_for(|state| state.index > index).await.is_err() {
@@ -673,7 +698,7 @@ impl Consensus for RaftConsensus {
 fn followers(
     metrics: &RaftMetrics<Types>,
     me: MemberId,
-    term_age: Duration,
+    term: &ObservedTerm,
 ) -> BTreeMap<MemberId, Follower> {
     let last = metrics.last_log_index.unwrap_or(0);
     let Some(replication) = &metrics.replication else {
@@ -687,8 +712,9 @@ fn followers(
                 .heartbeat
                 .as_ref()
                 .and_then(|heard| heard.get(id).copied());
-            // A follower that has never responded has been silent since the term began.
-            let silent_for = heard.flatten().map_or(term_age, |at| at.elapsed());
+            let silent_for = heard
+                .flatten()
+                .map_or_else(|| term.silence_without_answer(*id), |at| at.elapsed());
             (*id, Follower { lag, silent_for })
         })
         .collect()

@@ -14,6 +14,7 @@ mod probe;
 mod recover;
 mod server;
 mod state_machine;
+mod term;
 mod types;
 mod upgrade;
 mod vouching;
@@ -129,7 +130,7 @@ pub async fn open(
         leader_seen: parking_lot::Mutex::new(Instant::now()),
         progress,
         queue,
-        term_began: parking_lot::Mutex::new((0, Instant::now())),
+        term: parking_lot::Mutex::new(term::ObservedTerm::new()),
         last_index_at_start: last_entry.map_or(0, |id| id.index()),
         log: disk.log.clone(),
         fork,
@@ -192,10 +193,9 @@ async fn sync_commit_index(
 /// openraft has one setting for their interval and their timeout. With its own timer, a member
 /// whose round trip is longer than the interval would never be heard.
 async fn send_heartbeats(shared: Arc<RaftShared>) {
-    while !shared.is_forked() {
+    while !shared.is_forked() && shared.elected_after(0).await {
         tokio::time::sleep(HEARTBEAT).await;
 
-        // This has no effect on a follower.
         if shared.raft.trigger().heartbeat().await.is_err() {
             return;
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use jaco_core::ingress::listeners::retry_after;
@@ -43,15 +43,17 @@ pub(crate) trait Serving {
 /// Retries failed listeners for as long as the server exists. An address can become free without
 /// any change to the published configuration.
 pub(crate) async fn retry<S: Serving>(server: Weak<S>) {
-    loop {
+    let subscribe = |server: Arc<S>| server.listeners().has_work.subscribe();
+    let Some(mut has_work) = server.upgrade().map(subscribe) else {
+        return;
+    };
+
+    while has_work.wait_for(|has_work| *has_work).await.is_ok() {
         tokio::time::sleep(CLOSE_POLL_INTERVAL).await;
         let Some(server) = server.upgrade() else {
             return;
         };
-        let mut listeners = server.listeners();
-        if listeners.unfinished() {
-            server.reconcile(&mut listeners);
-        }
+        server.reconcile(&mut server.listeners());
     }
 }
 
@@ -61,6 +63,8 @@ pub(crate) struct Listeners<K> {
     /// Listeners that were asked to close, but whose loops may still hold their sockets.
     closing: BTreeMap<K, Listening>,
     failed: BTreeMap<K, FailedListener>,
+    /// True while a listener has failed or is still closing.
+    has_work: watch::Sender<bool>,
 }
 
 /// A listener that could not be opened.
@@ -85,6 +89,7 @@ impl<K> Default for Listeners<K> {
             open: BTreeMap::new(),
             closing: BTreeMap::new(),
             failed: BTreeMap::new(),
+            has_work: watch::Sender::new(false),
         }
     }
 }
@@ -135,11 +140,9 @@ impl<K: Copy + Ord> Listeners<K> {
                 }
             }
         }
-    }
 
-    /// Returns true if any listener has failed or is still closing.
-    fn unfinished(&self) -> bool {
-        !self.failed.is_empty() || !self.closing.is_empty()
+        self.has_work
+            .send_replace(!self.failed.is_empty() || !self.closing.is_empty());
     }
 
     /// Returns the address of an open listener.

@@ -14,8 +14,8 @@ use super::datagrams::Datagrams;
 use super::device::Tun;
 use super::tunnels::Tunnels;
 
-/// Interval at which WireGuard's timers are updated.
-const TICK: Duration = Duration::from_millis(250);
+/// Interval at which WireGuard's timers are updated. They all count in seconds.
+const TICK: Duration = Duration::from_secs(1);
 
 /// An operation on the peers, which runs between two batches of packets.
 pub(super) type PeerUpdate = Box<dyn FnOnce(&mut Tunnels) + Send>;

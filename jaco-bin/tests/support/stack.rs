@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use jaco_testkit::bed::{Bed, Host, SOON, poll_ok};
+use jaco_testkit::bed::{Bed, Host, SOON, checked, poll_ok};
 use jaco_testkit::project::Project;
 use serde::Deserialize;
 use serde_json::Value;
@@ -403,18 +403,6 @@ fn longest_gap(attempts: &[Attempt]) -> Duration {
     let gaps = outages.filter_map(|failures| Some(failures.last()?.end - failures.first()?.start));
 
     gaps.max().unwrap_or_default()
-}
-
-fn checked(output: &Output) -> Result<()> {
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    let stderr = String::from_utf8_lossy(&output.stderr);
-
-    ensure!(
-        output.status.success(),
-        "{}: {stdout}{stderr}",
-        output.status
-    );
-    Ok(())
 }
 
 fn text(value: &Value) -> String {

@@ -23,6 +23,7 @@ use super::{push, source_commits};
 use crate::args::ComposeFiles;
 use crate::build_context::{BuildContext, read_dockerfile};
 use crate::connection::{client, with_retries};
+use crate::docker::PushOutput;
 use crate::{Context, Failure, archive, diagnostics, docker, printer};
 
 /// The tag that a preview shows for an image that has never been built.
@@ -89,6 +90,18 @@ impl<'a> BuildSettings<'a> {
     }
 }
 
+/// An image that the local Docker has built.
+struct LocalImage {
+    name: String,
+    /// `None` if the nodes already have an image from the same inputs, which has this name.
+    destination: Option<ImageDestination>,
+}
+
+enum ImageDestination {
+    Registry,
+    Nodes,
+}
+
 /// Builds all images and returns their names by service. Builds nothing if the manifests are
 /// invalid.
 pub(super) async fn images(
@@ -147,9 +160,16 @@ pub(super) async fn images(
         }
     }
 
+    if services.is_empty() {
+        return Ok(images);
+    }
+    let architectures = architectures(context, args.on).await?;
+
+    // Each image is sent during the next build.
+    let mut unsent = None;
     for service in &services {
         let build = &service.build;
-        let options = BuildOptions::of(service, &architectures(context, args.on).await?);
+        let options = BuildOptions::of(service, &architectures);
         let earlier = services
             .iter()
             .filter(|other| other.is_same_image(service))
@@ -161,11 +181,20 @@ pub(super) async fn images(
                 check_env_files(service, &spec.name, &files.read_by(None))?;
                 build_on_node(context, &spec.name, build, options, node, files).await?
             }
-            (None, None) => build_and_publish(context, &spec.name, service, &options).await?,
+            (None, None) => {
+                let (sent, built) = tokio::join!(
+                    publish(context, unsent.take(), PushOutput::NextToBuild),
+                    build_locally(context, &spec.name, service, &options),
+                );
+                sent?;
+                let built = built?;
+                unsent.insert(built).name.clone()
+            }
         };
         images.insert(build.service.clone(), name);
     }
 
+    publish(context, unsent, PushOutput::Alone).await?;
     Ok(images)
 }
 
@@ -246,13 +275,12 @@ async fn architectures(context: &Context, on: Option<&str>) -> Result<Vec<String
     Ok(rank_architectures(&of_nodes, &[chosen, native]))
 }
 
-/// Builds an image, sends it to its registry or to the nodes, and returns its name.
-async fn build_and_publish(
+async fn build_locally(
     context: &Context,
     deployment: &DeploymentName,
     definition: &ServiceBuild,
     options: &BuildOptions,
-) -> Result<String, Failure> {
+) -> Result<LocalImage, Failure> {
     let build = &definition.build;
     let service = ServiceName::new(&build.service);
     context.printer.note(&format!("Building {service}"));
@@ -261,11 +289,10 @@ async fn build_and_publish(
     let unique = format!("{:?} {}", SystemTime::now(), std::process::id());
     let temporary = built_name(deployment, &service, &sha256_hex(unique.as_bytes()));
     let files = BuildContext::list(build).ok();
-    let trace = docker::build(build, files.as_ref(), options, &temporary)?;
+    let (image, trace) = docker::build(build, files.as_ref(), options, &temporary).await?;
 
-    let image = docker::inspect(&temporary)?;
-    docker::tag(&temporary, &built_name(deployment, &service, "latest"))?;
-    docker::untag(&temporary);
+    docker::tag(&temporary, &built_name(deployment, &service, "latest")).await?;
+    docker::untag(&temporary).await;
 
     if let Some(files) = &files {
         check_env_files(definition, deployment, &files.read_by(trace.as_ref()))?;
@@ -290,17 +317,40 @@ async fn build_and_publish(
         context.printer.note(&format!(
             "{service} has the same inputs as {name}, and keeps it"
         ));
-        return Ok(name.to_owned());
+        return Ok(LocalImage {
+            name: name.to_owned(),
+            destination: None,
+        });
     }
 
     let name = built.name();
-    docker::tag(&image.id, &name)?;
-    if build.repository().is_some() {
-        docker::publish(&name)?;
-    } else {
-        push::from_local(context, &name, &[]).await?;
+    docker::tag(&image.id, &name).await?;
+    let destination = match build.repository() {
+        Some(_) => ImageDestination::Registry,
+        None => ImageDestination::Nodes,
+    };
+    Ok(LocalImage {
+        name,
+        destination: Some(destination),
+    })
+}
+
+async fn publish(
+    context: &Context,
+    image: Option<LocalImage>,
+    output: PushOutput,
+) -> Result<(), Failure> {
+    let Some(LocalImage { name, destination }) = image else {
+        return Ok(());
+    };
+
+    match destination {
+        Some(ImageDestination::Registry) => docker::publish(&name, output).await,
+        Some(ImageDestination::Nodes) => push::from_local(context, &name, &[], output)
+            .await
+            .map(drop),
+        None => Ok(()),
     }
-    Ok(name)
 }
 
 /// Returns false if the service's image may be gone from the nodes, so that it needs a new one.
@@ -362,7 +412,7 @@ async fn build_on_node(
         .build_image(&request, files.pack(), on_event)
         .await?;
 
-    push::push(context, &offer, Some(&request.node)).await?;
+    push::push(context, &offer, Some(&request.node), PushOutput::Alone).await?;
     Ok(offer.name)
 }
 

@@ -15,7 +15,7 @@ use jaco_core::manifest::annotations::SourceCommit;
 
 use super::history;
 use super::inputs::{LoadedProject, stored_variables};
-use super::moving::compose;
+use super::moving::local_engine;
 use crate::args::ApplyFlags;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure, git};
@@ -149,7 +149,7 @@ pub(super) async fn refuse_rebuilt_images(
     let mut kept = kept_images(&found, &planned.changes);
     kept.retain(|image| !built.contains_key(image.service.as_str()));
 
-    let inspections = join_all(kept.iter().map(|image| compose::local_image(&image.name))).await;
+    let inspections = join_all(kept.iter().map(|image| local_engine::image(&image.name))).await;
     for (image, inspection) in kept.iter().zip(inspections) {
         image.check_local(&inspection.unwrap_or_default())?;
     }

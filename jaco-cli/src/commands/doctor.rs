@@ -4,7 +4,7 @@ use jaco_client::messages;
 use jaco_core::health::doctor::{Diagnosis, Finding};
 use jaco_core::moving::leftovers::second_writers;
 
-use super::moving::compose;
+use super::moving::local_engine;
 use crate::connection::{client, with_retries};
 use crate::{Context, Failure};
 
@@ -15,10 +15,11 @@ pub(crate) async fn run(context: &Context) -> Result<(), Failure> {
     let client = client(&context.global)?;
     let consistent = context.global.consistent;
     let request = messages::ReadRequest { consistent };
-    let mut diagnosis = with_retries(|| client.diagnose(request)).await?;
-    diagnosis
-        .findings
-        .splice(..0, second_writers(&compose::running().await));
+    let diagnosed = with_retries(|| client.diagnose(request));
+    let (diagnosis, running) = tokio::join!(diagnosed, local_engine::running());
+
+    let mut diagnosis = diagnosis?;
+    diagnosis.findings.splice(..0, second_writers(&running));
 
     context.printer.document(&diagnosis, |diagnosis| {
         let findings = diagnosis.findings.iter();

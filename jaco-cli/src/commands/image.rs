@@ -12,12 +12,13 @@ use super::revisions::finish;
 use super::target::CommandTarget;
 use crate::args::{ImageCommand, WaitArgs};
 use crate::connection::{client, with_retries};
+use crate::docker::PushOutput;
 use crate::printer::{row, table, upper};
 use crate::{Context, Failure};
 
 pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), Failure> {
     if let ImageCommand::Push { image, to } = &command {
-        let pushed = push::from_local(context, image, to).await?;
+        let pushed = push::from_local(context, image, to, PushOutput::Alone).await?;
         return context.printer.document(&pushed, render_push);
     }
     if let ImageCommand::Update {

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 
 use super::push_progress::PushDisplay;
 use crate::connection::{client, with_retries};
+use crate::docker::PushOutput;
 use crate::printer::Printer;
 use crate::{Context, Failure, archive, docker, image_export};
 
@@ -21,12 +22,13 @@ pub(super) async fn from_local(
     context: &Context,
     name: &str,
     to: &[String],
+    output: PushOutput,
 ) -> Result<ImagePush, Failure> {
     let offer = ImageOffer {
         to: to.iter().map(NodeName::new).collect(),
-        ..ImageOffer::new(name, docker::inspect(name)?)
+        ..ImageOffer::new(name, docker::inspect(name).await?)
     };
-    push(context, &offer, None).await
+    push(context, &offer, None, output).await
 }
 
 /// Pushes an image from the node that has built it, or else from the local Docker.
@@ -34,12 +36,14 @@ pub(super) async fn push(
     context: &Context,
     offer: &ImageOffer,
     builder: Option<&NodeName>,
+    output: PushOutput,
 ) -> Result<ImagePush, Failure> {
     let printer = context.printer;
     let sender = ImageSender {
         client: client(&context.global)?,
         printer,
         builder,
+        output,
     };
     printer.note(&format!("Pushing {}", offer.name));
 
@@ -58,6 +62,7 @@ struct ImageSender<'a> {
     client: Client,
     printer: Printer,
     builder: Option<&'a NodeName>,
+    output: PushOutput,
 }
 
 impl ImageSender<'_> {
@@ -109,7 +114,7 @@ impl ImageSender<'_> {
             source,
         };
 
-        let mut display = PushDisplay::new(self.printer);
+        let mut display = PushDisplay::new(self.printer, self.output);
         let on_event = |event: &ImageEvent| {
             if let ImageEvent::Progress(nodes) = event {
                 display.show_nodes(nodes, offer.image.diff_ids.len());
@@ -132,7 +137,7 @@ impl ImageSender<'_> {
         };
         let archive = docker::save(&offer.name)?;
 
-        let display = Mutex::new(PushDisplay::new(self.printer));
+        let display = Mutex::new(PushDisplay::new(self.printer, self.output));
         let on_chunk = move |bytes, _| display.lock().add_chunk(bytes);
         Ok(self.client.push_image(image, archive, on_chunk).await?)
     }

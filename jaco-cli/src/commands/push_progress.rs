@@ -7,6 +7,7 @@ use jaco_core::id::NodeName;
 use jaco_core::images::view::image_transfer::LayerProgress;
 
 use crate::archive;
+use crate::docker::PushOutput;
 use crate::printer::Printer;
 
 /// Interval between updates if standard error is not a terminal.
@@ -17,15 +18,17 @@ const ERASE_LINE: &str = "\x1b[1A\x1b[2K";
 /// Lines that are redrawn on a terminal, and repeated from time to time in a log.
 pub(super) struct PushDisplay {
     printer: Printer,
+    output: PushOutput,
     shown_lines: usize,
     shown_at: Instant,
     archive_bytes: usize,
 }
 
 impl PushDisplay {
-    pub(super) fn new(printer: Printer) -> Self {
+    pub(super) fn new(printer: Printer, output: PushOutput) -> Self {
         Self {
             printer,
+            output,
             shown_lines: 0,
             shown_at: Instant::now(),
             archive_bytes: 0,
@@ -59,6 +62,10 @@ impl PushDisplay {
     }
 
     fn show(&mut self, lines: &[String], is_last: bool) {
+        if self.output == PushOutput::NextToBuild {
+            return;
+        }
+
         if self.printer.is_live() {
             eprint!("{}", ERASE_LINE.repeat(self.shown_lines));
         } else if !is_last && self.shown_at.elapsed() < LOG_INTERVAL {

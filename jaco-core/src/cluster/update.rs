@@ -36,7 +36,7 @@ pub(crate) struct UpdateRecord {
     /// The services whose canary has had no request yet, although their old version has.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) untried: BTreeSet<ServiceName>,
-    /// The services whose next step may begin while earlier ones are monitored or drain.
+    /// The services whose steps may overlap and grow, because their files set no pace.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) overlapping: BTreeSet<ServiceName>,
     /// The caller whose `jaco rollout abort` has caused this rollback.

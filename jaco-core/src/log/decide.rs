@@ -74,7 +74,7 @@ pub fn decide(state: &mut ClusterState, proposal: &Proposal) -> Applied {
 }
 
 /// Changes a copy of the state as the command would if its author had every right and lock.
-pub(crate) fn predict(state: &mut ClusterState, at: Timestamp, command: Command) -> Applied {
+pub(crate) fn decide_trusted(state: &mut ClusterState, at: Timestamp, command: Command) -> Applied {
     let proposal = Proposal::trusted(state, at, command);
 
     decide_with(state, &proposal, |_, _, _| Ok(()))

@@ -142,6 +142,13 @@ pub fn successor_before(
     Ok(Some(successor.member))
 }
 
+/// Returns true if all members vote, and all have just answered the leader.
+pub fn is_steady(status: &ConsensusStatus) -> bool {
+    let mut followers = status.followers.keys();
+
+    status.learners.is_empty() && followers.all(|id| has_recent_answer(status, *id))
+}
+
 fn has_recent_answer(status: &ConsensusStatus, id: MemberId) -> bool {
     let follower = status.followers.get(&id);
     follower.is_some_and(|follower| {

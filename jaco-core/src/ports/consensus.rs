@@ -41,6 +41,9 @@ pub trait Consensus: Send + Sync + 'static {
     /// Waits until the applied index is greater than `index`.
     async fn applied_after(&self, index: u64);
 
+    /// Waits until this member leads in a term after `term`.
+    async fn elected_after(&self, term: u64);
+
     /// Returns this member's view of the raft group.
     fn status(&self) -> ConsensusStatus;
 

@@ -33,6 +33,9 @@ pub enum WorkerJob {
     Forget(Vec<String>),
     /// Replaces the data of the volume with a snapshot, like `Prepare` and `Switch`.
     Restore(String),
+    /// Writes a snapshot as a tar archive with the folder `volume`, in parts, to the file
+    /// [`wire::STREAM`]. Needs no mount.
+    Export(String),
     /// Reads the volume back, and fails unless it is equal to a snapshot.
     Compare(String),
     /// Returns `deployment.json` of a snapshot.
@@ -148,6 +151,11 @@ impl JobRequest {
             job,
         }
     }
+
+    /// Returns the path of the job's [`wire::STREAM`].
+    pub fn stream_path(&self) -> String {
+        format!("{}/{}/{}", self.deployment, self.volume, wire::STREAM)
+    }
 }
 
 /// The result of a job.
@@ -231,6 +239,8 @@ pub mod wire {
     pub const MARKS: &str = "jaco-generation";
     /// The path in [`HOME`] of a tree that is prepared next to the data.
     pub const PREPARED_TREE: &str = "jaco-prepared/tree";
+    /// The name in a repository's folder that stands for the input or the output of a job.
+    pub const STREAM: &str = "stream";
     /// The empty file that follows the last segment of a write-ahead log.
     pub const WAL_END: &str = "end";
     /// The environment variable with the host's IDs of the containers' root, as `<uid>.<gid>`.

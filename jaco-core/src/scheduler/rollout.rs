@@ -15,6 +15,7 @@ use crate::manifest::spec::{
     DeploymentSpec, FailureAction, Healthcheck, NetworkMode, RestartCondition, ServiceKind,
     ServiceSpec, UpdateConfig,
 };
+use crate::node::containers::readiness::probed_ports;
 use crate::time::Timestamp;
 
 /// Maximum duration of a rollout step, unless the service's health check needs longer.
@@ -22,6 +23,9 @@ const STEP_LIMIT: Duration = Duration::from_secs(60);
 
 /// Minimum time for which a changed route is watched, so that nodes can probe its port twice.
 const ROUTE_WATCH: Duration = Duration::from_secs(3);
+
+/// A grown batch has at most one in this many replicas, which bounds the additional memory.
+const GROWN_SHARE: usize = 4;
 
 /// Docker's default interval and retry count for health checks.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -300,15 +304,35 @@ impl<'a> Update<'a> {
 
     /// Returns true if the next step may begin while earlier ones wait for `monitor` or drain.
     pub(super) fn overlaps_steps(&self) -> bool {
-        self.is_moving()
-            && !self.is_checked()
-            && !self.monitors_each_replica()
-            && self.deployment.update().overlapping.contains(self.name)
+        self.is_unpaced() && !self.is_checked() && !self.monitors_each_replica()
     }
 
-    /// Returns true if a replica lacks at most the end of `monitor` to be stable.
-    pub(super) fn is_listening(&self, replica: &Replica) -> bool {
-        replica.is_serving() && !self.has_silent_ports(replica) || self.is_stable(replica)
+    fn is_unpaced(&self) -> bool {
+        self.is_moving() && self.deployment.update().overlapping.contains(self.name)
+    }
+
+    /// Returns the number of replacements that may be under way at once, now that `stable` have
+    /// succeeded. It is zero until the version has run for `monitor`, and after a crash.
+    pub(super) fn grown_batch(&self, stable: usize, wanted: usize) -> usize {
+        let is_proven = self.proven_at.is_some_and(|at| at <= self.now) && !self.has_crashed;
+
+        if self.is_unpaced() && is_proven {
+            (2 * stable).min(wanted.div_ceil(GROWN_SHARE))
+        } else {
+            0
+        }
+    }
+
+    /// Returns true if a replica lacks only time to be stable: it listens, or it has started and
+    /// has no port that could show more.
+    pub(super) fn lacks_only_time(&self, replica: &Replica) -> bool {
+        let is_watched = replica.state() == ReplicaState::Starting
+            && replica.observed.started_at.is_some()
+            && probed_ports(self.deployment.spec_of(replica), replica).is_empty();
+
+        is_watched
+            || replica.is_serving() && !self.has_silent_ports(replica)
+            || self.is_stable(replica)
     }
 
     /// Returns true if every step waits for `monitor`, instead of the rollout as a whole: if a

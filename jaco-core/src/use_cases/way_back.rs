@@ -10,7 +10,7 @@ use crate::deployments::view::changes::AppliedRevision;
 use crate::deployments::way_back::plan::{RollbackPlan, describe};
 use crate::error::Error;
 use crate::id::{DeploymentName, ServiceName};
-use crate::log::decide::predict;
+use crate::log::decide::decide_trusted;
 use crate::ports::ControlPlane;
 use crate::ports::control_plane::{DeploymentCalls, StateCalls};
 use crate::volumes::snapshots::SnapshotChoice;
@@ -23,7 +23,7 @@ use crate::volumes::snapshots::SnapshotChoice;
 pub fn plan(state: &ClusterState, order: &RollbackOrder) -> Result<RollbackPlan, Error> {
     let plan = describe(state, order)?;
 
-    predict(
+    decide_trusted(
         &mut state.clone(),
         state.clock,
         Command::go_back(order.clone()),

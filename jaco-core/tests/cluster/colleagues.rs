@@ -133,7 +133,8 @@ fn lock_stops_a_new_version_of_a_secret_in_use() {
         &mut cluster,
         "",
         &format!("{compose}secrets: {{key: {{external: true}}}}"),
-    );
+    )
+    .unwrap();
     run_as(&mut cluster, "ann", lock()).unwrap();
 
     let refused = run_as(&mut cluster, "bob", set("key", "b")).unwrap_err();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jaco_core::access::Caller;
 use jaco_core::cluster::Command;
 use jaco_core::cluster::command::ApplyOrigin;
-use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed};
+use jaco_core::cluster::deployment::ReplicaState::{Completed, Failed, Starting};
 use jaco_core::cluster::one_off::OneOffRequest;
 use jaco_core::cluster::update_action::UpdateAction;
 use jaco_core::cluster::way_back::RollbackScope;
@@ -16,7 +16,7 @@ use jaco_core::deployments::way_back::plan::RollbackPlan;
 use jaco_core::manifest::annotations::SourceCommit;
 use jaco_core::notice::Notice;
 use jaco_core::status::verdict::verdict;
-use jaco_testkit::builders::{Cluster, revert, try_command};
+use jaco_testkit::builders::{Cluster, revert, seen, try_command};
 
 use crate::support::updates::{
     WaitOutcome, act, deployed, details, end_hook, hooks, outcome, run, run_nodes, serving, update,
@@ -517,4 +517,74 @@ fn restart_of_a_stopped_service_is_refused() {
     };
     assert!(shop::refusal(&cluster, &all).ends_with("run `jaco start shop`"));
     assert!(shop::refusal(&cluster, &shop::restart("web")).ends_with("`jaco start shop/web`"));
+}
+
+/// Updates 40 replicas, and returns the numbers of old and new ones that serve after each second.
+fn serving_in_update(keys: &str) -> Vec<(usize, usize)> {
+    let compose = format!("services: {{web: {{image: 'app:TAG', scale: 40, {keys}}}}}");
+    let mut cluster = deployed("", &compose);
+    shop::apply(&mut cluster, "", &compose.replace("TAG", "2")).unwrap();
+
+    let after_second = |_| {
+        cluster.schedule();
+        run_nodes(&mut cluster);
+        let images = serving(&cluster, "web");
+        let new = images.iter().filter(|image| *image == "app:2").count();
+        (images.len() - new, new)
+    };
+    (0..40).map(after_second).collect()
+}
+
+#[test]
+fn batches_grow_to_a_quarter_once_the_version_has_passed() {
+    for keys in ["", "healthcheck: {test: 'true'}"] {
+        let counts = serving_in_update(keys);
+
+        assert!(counts[..5].iter().all(|(_, new)| *new <= 3), "{counts:?}");
+        assert!(
+            counts
+                .iter()
+                .all(|(old, new)| (40..=50).contains(&(old + new))),
+            "{counts:?}"
+        );
+        assert_eq!(counts.last(), Some(&(0, 40)), "{counts:?}");
+    }
+}
+
+#[test]
+fn batches_keep_the_size_that_the_file_sets() {
+    let counts = serving_in_update("deploy: {update_config: {parallelism: 1}}");
+
+    assert!(
+        counts.iter().all(|(old, new)| old + new <= 41),
+        "{counts:?}"
+    );
+}
+
+#[test]
+fn replicas_without_a_port_are_watched_side_by_side() {
+    for (ports, expected) in [("[]", 3), ("['8080:80']", 1)] {
+        let compose = format!("services: {{web: {{image: 'app:TAG', scale: 5, ports: {ports}}}}}");
+        let mut cluster = deployed("", &compose);
+        shop::apply(&mut cluster, "", &compose.replace("TAG", "2")).unwrap();
+        let waiting = |cluster: &Cluster| {
+            let mut replicas = shop::replicas(cluster, "web");
+            replicas.retain(|replica| !replica.is_serving());
+            replicas
+        };
+
+        for _ in 0..5 {
+            cluster.schedule();
+            for replica in waiting(&cluster) {
+                let mut started = seen(&replica, Starting);
+                started.observation.started_at = Some(cluster.now);
+                cluster.must(Command::Observe {
+                    node: replica.node.clone(),
+                    observations: vec![started],
+                });
+            }
+        }
+        assert_eq!(waiting(&cluster).len(), expected);
+        assert_eq!(serving(&cluster, "web"), ["app:1"; 5]);
+    }
 }

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::member::LocalMember;
 use crate::signals::Signals;
-use crate::supervisor::{LoopSpec, Reconciler, Supervisor, TaskSet};
+use crate::supervisor::{LoopSpec, Reconciler, Supervisor, TaskSet, Wake};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Longer than a leader without a majority takes to refuse a read, and shorter than a lease.
@@ -44,6 +44,7 @@ pub(super) struct FloatingAssignLoop {
 #[async_trait]
 impl Reconciler for FloatingAssignLoop {
     const SPEC: LoopSpec = LoopSpec {
+        wake: Wake::TimerStateChangeOrElection,
         min_interval: POLL_INTERVAL,
         ..LoopSpec::new("floating_assign", "ingress")
     };
@@ -56,7 +57,7 @@ impl Reconciler for FloatingAssignLoop {
         }
         let status = self.member.consensus.status();
         if !status.is_leader() {
-            return Ok(RENEW_INTERVAL);
+            return Ok(RESYNC_INTERVAL);
         }
 
         // A step must be planned twice, since all followers seem silent to a stalled leader.

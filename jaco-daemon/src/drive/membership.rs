@@ -10,7 +10,9 @@ use jaco_core::cluster::queries::failure_detection::{self, HOST_PROBE_TIMEOUT};
 use jaco_core::cluster::{ClusterState, Command};
 use jaco_core::members::group as members;
 use jaco_core::members::group::{CaughtUp, MembershipAction};
-use jaco_core::node::health::intervals::MEMBERSHIP_INTERVAL;
+use jaco_core::node::health::intervals::{
+    MEMBERSHIP_INTERVAL, RESYNC_INTERVAL, STEADY_MEMBERSHIP_INTERVAL,
+};
 use jaco_core::ports::consensus::ConsensusStatus;
 
 use crate::member::LocalMember;
@@ -25,7 +27,8 @@ pub(super) struct MembershipLoop {
 #[async_trait]
 impl Reconciler for MembershipLoop {
     const SPEC: LoopSpec = LoopSpec {
-        wake: Wake::Timer,
+        wake: Wake::TimerStateChangeOrElection,
+        min_interval: MEMBERSHIP_INTERVAL,
         // A removed leader still has to leave the raft group.
         is_halted_at_removal: false,
         ..LoopSpec::new("membership", "cluster")
@@ -40,12 +43,17 @@ impl Reconciler for MembershipLoop {
         let status = self.member.consensus.status();
         if !status.is_leader() {
             self.caught_up = CaughtUp::default();
-            return Ok(MEMBERSHIP_INTERVAL);
+            return Ok(RESYNC_INTERVAL);
         }
 
         let now = self.member.clock.now();
         self.caught_up.update(&status, now);
-        for action in members::plan(state, &status, &self.caught_up, self.unreachable_after, now) {
+        let actions = members::plan(state, &status, &self.caught_up, self.unreachable_after, now);
+        if actions.is_empty() && members::is_steady(&status) {
+            return Ok(STEADY_MEMBERSHIP_INTERVAL);
+        }
+
+        for action in actions {
             // A membership change blocks until a quorum is reachable.
             without_deadline(execute(&self.member, action)).await;
         }

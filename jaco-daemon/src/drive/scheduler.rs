@@ -7,7 +7,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jaco_core::cluster::command::Step;
 use jaco_core::cluster::{ClusterState, Command};
-use jaco_core::node::health::intervals::{self, LEADERSHIP_INTERVAL, PLAN_DEBOUNCE};
+use jaco_core::node::health::intervals::{
+    self, PLAN_DEBOUNCE, REPORT_RETRY_AFTER, RESYNC_INTERVAL,
+};
 use jaco_core::ports::{Measured, Meter};
 use jaco_core::scheduler::{Planner, decide, traced_services};
 use serde_json::json;
@@ -17,7 +19,7 @@ use super::responses::SharedEvidence;
 use crate::config::Config;
 use crate::member::LocalMember;
 use crate::ports::Tracer;
-use crate::supervisor::{LoopSpec, Reads, Reconciler};
+use crate::supervisor::{LoopSpec, Reads, Reconciler, Wake};
 
 pub(super) struct SchedulerLoop {
     pub(super) member: LocalMember,
@@ -33,6 +35,7 @@ impl Reconciler for SchedulerLoop {
     const SPEC: LoopSpec = LoopSpec {
         // A leader that restarts within its term may not yet have applied its own commits.
         reads: Reads::CurrentState,
+        wake: Wake::TimerStateChangeOrElection,
         debounce: PLAN_DEBOUNCE,
         waits_for_upgrade: true,
         ..LoopSpec::new("scheduler", "scheduler")
@@ -48,12 +51,12 @@ impl Reconciler for SchedulerLoop {
         let status = member.consensus.status();
         let now = member.clock.now();
         if !status.is_leader() {
-            return Ok(LEADERSHIP_INTERVAL);
+            return Ok(RESYNC_INTERVAL);
         }
 
         if state.led_term != status.term || state.is_ahead_of(now) {
             announce(member, &self.config, status.term).await;
-            return Ok(LEADERSHIP_INTERVAL);
+            return Ok(REPORT_RETRY_AFTER);
         }
 
         let started = Instant::now();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::{ClusterState, Command};
-use jaco_core::deployments::sources::{CHECK_INTERVAL, PollTimes, has_room};
+use jaco_core::deployments::sources::{PollTimes, check_interval, has_room};
 use jaco_core::error::Error;
 use jaco_core::id::DeploymentName;
 use jaco_core::ports::ControlPlane;
@@ -87,6 +87,6 @@ impl Reconciler for SourceLoop {
             });
         }
 
-        Ok(CHECK_INTERVAL)
+        Ok(check_interval(state))
     }
 }

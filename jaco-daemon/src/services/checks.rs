@@ -26,6 +26,9 @@ use crate::signals::Signals;
 const TABLE_CHECKS: u32 = 10;
 const TABLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Maximum time to wait for the engine's list of networks. `jaco doctor` waits for it.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Number of echo requests that measure the round trip to a node.
 const ROUND_TRIPS: usize = 3;
 
@@ -36,6 +39,8 @@ enum ObserveError {
     Host(#[from] HostError),
     #[error(transparent)]
     Engine(#[from] RuntimeError),
+    #[error("Docker has not responded within {} s", ENGINE_TIMEOUT.as_secs())]
+    SilentEngine,
 }
 
 /// Runs the network checks of one member.
@@ -153,6 +158,9 @@ impl MemberChecks {
             seen = match self.differences().await {
                 Ok(differences) if differences.is_empty() => return CheckOutcome::Fine,
                 Ok(differences) => CheckOutcome::Failed(differences.join("; ")),
+                Err(reason @ ObserveError::SilentEngine) => {
+                    return CheckOutcome::Failed(reason.to_string());
+                }
                 Err(reason) => CheckOutcome::Failed(reason.to_string()),
             };
             tokio::time::sleep(TABLE_CHECK_INTERVAL).await;
@@ -164,7 +172,9 @@ impl MemberChecks {
         let member = &self.member;
         let state = member.consensus.snapshot();
         let hosts = self.hosts.addresses(&state).await;
-        let bridges = self.bridges.observe(&member.cluster()).await;
+        let cluster = member.cluster();
+        let bridges = tokio::time::timeout(ENGINE_TIMEOUT, self.bridges.observe(&cluster));
+        let bridges = bridges.await.map_err(|_| ObserveError::SilentEngine)?;
         let found = Tables {
             peers: self.mesh.observe().await?,
             routes: self.host.routes().await?,

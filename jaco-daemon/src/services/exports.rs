@@ -1,11 +1,9 @@
 //! Exports a backup, or a volume in use without a pause that depends on the client's speed.
 //!
-//! A worker takes a snapshot into a temporary repository, as for a backup. Another unpacks it into
-//! a scratch volume, from which the client reads. After a crash, the sweep of the repositories and
-//! the clean-up of helpers remove both.
+//! A worker takes a snapshot into a temporary repository, as for a backup, and then reads the
+//! archive from there. After a crash, the sweep of the repositories removes it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use jaco_core::cluster::copy_delays::CopyPurpose;
@@ -13,9 +11,9 @@ use jaco_core::cluster::queries::volume_users::volume_users;
 use jaco_core::cluster::volumes::VolumeId;
 use jaco_core::manifest::host_access::Granted;
 use jaco_core::manifest::spec::VolumeSpec;
+use jaco_core::ports::BackupStoreError;
 use jaco_core::ports::container_runtime::Archive;
-use jaco_core::ports::volume_copies::{VolumeHelpers, WorkerMounts};
-use jaco_core::ports::volume_store::VolumeStore;
+use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles, VolumeHelpers, WorkerMounts};
 use jaco_core::ports::volume_worker::{SnapshotLabel, WorkerJob};
 use jaco_core::volumes::tasks::export_pause;
 use tokio::sync::mpsc;
@@ -24,21 +22,16 @@ use super::copy_error::CopyError;
 use super::copy_watch::CopyWatch;
 use super::paused_capture::PausedCapture;
 use super::pauses::Pauses;
-use super::repositories::{EXPORTS, NodeRepositories};
+use super::repositories::{EXPORTS, ExportFolder, NodeRepositories};
 use super::snapshot_store::DeploymentRepositories;
 use crate::member::LocalMember;
-
-/// The name of the temporary repository, under which the workers also find their volume.
-const NAME: &str = "volume";
-/// Delay before retrying the removal of the scratch volume.
-const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// A result of [`Archive::next`].
 type NextChunk = Option<Result<Vec<u8>, String>>;
 
 /// The data that an export reads.
 pub(super) enum ExportSource {
-    Volume,
+    Volume(VolumeSpec),
     Backup {
         store: DeploymentRepositories,
         snapshot: String,
@@ -48,12 +41,10 @@ pub(super) enum ExportSource {
 /// One export of a volume.
 pub(super) struct SnapshotExport {
     pub(super) member: LocalMember,
-    pub(super) store: Arc<dyn VolumeStore>,
     pub(super) helpers: Arc<dyn VolumeHelpers>,
     pub(super) repositories: Arc<NodeRepositories>,
     pub(super) pauses: Arc<Pauses>,
     pub(super) id: VolumeId,
-    pub(super) volume: VolumeSpec,
 }
 
 impl SnapshotExport {
@@ -62,41 +53,31 @@ impl SnapshotExport {
         let (sender, chunks) = mpsc::channel(1);
 
         Arc::clone(&self.member.executor).spawn(Box::pin(async move {
-            let scratch = self.helpers.scratch(&self.volume);
-            let sent = self.send(source, &scratch, &sender).await;
+            let sent = match source {
+                ExportSource::Volume(volume) => {
+                    let folder = self.repositories.export_folder();
+                    let sent = self.send_volume(&folder, volume, &sender).await;
+                    self.repositories.end_export(folder).await;
+                    sent
+                }
+                ExportSource::Backup { store, snapshot } => self
+                    .send(&store, &self.id.volume, snapshot, &sender)
+                    .await
+                    .map_err(|error| format!("cannot read the backup: {error}")),
+            };
             let _ = sender.send(sent.err().map(Err)).await;
-
-            while let Err(error) = self.helpers.discard(&scratch.engine_name).await {
-                tracing::warn!(subsystem = "runtime", %error, "failed to remove scratch volume");
-                tokio::time::sleep(RETRY_AFTER).await;
-            }
         }));
         Box::new(ExportedChunks(Some(chunks)))
     }
 
-    async fn send(
+    async fn send_volume(
         &self,
-        source: ExportSource,
-        scratch: &VolumeSpec,
+        folder: &ExportFolder,
+        volume: VolumeSpec,
         to: &mpsc::Sender<NextChunk>,
     ) -> Result<(), String> {
-        match source {
-            ExportSource::Volume => self.capture(scratch).await?,
-            ExportSource::Backup { store, snapshot } => self
-                .unpack(&store, &self.id.volume, snapshot, scratch)
-                .await
-                .map_err(|error| format!("cannot unpack the backup: {error}"))?,
-        }
-
-        let archive = self.store.read(&scratch.engine_name).await;
-        let mut archive = archive.map_err(|error| error.to_string())?;
-        while let Some(chunk) = archive.next().await
-            && to.send(Some(Ok(chunk?))).await.is_ok()
-        {}
-        Ok(())
-    }
-
-    async fn capture(&self, scratch: &VolumeSpec) -> Result<(), String> {
+        let files = Arc::clone(&self.repositories);
+        let repositories = DeploymentRepositories::on_node(&self.member, files, &EXPORTS.into());
         let watch = CopyWatch {
             member: &self.member,
             deployment: &self.id.deployment,
@@ -104,28 +85,39 @@ impl SnapshotExport {
             purpose: CopyPurpose::Export,
         };
 
-        let copied = self
-            .repositories
-            .with_export(watch.run(self.copy_to(scratch)));
-        copied.await.map_err(|error| {
+        let captured = watch.run(self.capture(&repositories, &folder.name, volume));
+        let snapshot = captured.await.map_err(|error| {
             format!("cannot take a snapshot: {error}; pass --live to export without one")
-        })
+        })?;
+        self.send(&repositories, &folder.name, snapshot, to)
+            .await
+            .map_err(|error| format!("cannot read the snapshot: {error}"))
     }
 
-    async fn copy_to(&self, scratch: &VolumeSpec) -> Result<(), CopyError> {
-        let files = Arc::clone(&self.repositories);
-        let repositories = DeploymentRepositories::on_node(&self.member, files, &EXPORTS.into());
+    /// Takes a snapshot into the repository `name`, and returns its ID.
+    async fn capture(
+        &self,
+        repositories: &DeploymentRepositories,
+        name: &str,
+        volume: VolumeSpec,
+    ) -> Result<String, CopyError> {
+        let mounts = WorkerMounts {
+            volumes: [(name.to_owned(), volume)].into(),
+            // The volume may have been adopted, and has no labels then.
+            granted: Granted {
+                host: true,
+                ..Granted::NONE
+            },
+            is_writable: false,
+        };
 
-        let mut worker = self
-            .helpers
-            .worker(&mounts(NAME, &self.volume, false))
-            .await?;
+        let mut worker = self.helpers.worker(&mounts).await?;
         let capture = PausedCapture {
             member: &self.member,
             pauses: &self.pauses,
             worker: &mut *worker,
             repositories: repositories.clone(),
-            volumes: vec![NAME],
+            volumes: vec![name],
         };
         let at = capture
             .run(export_pause(&self.member.state(), &self.id), |state| {
@@ -137,42 +129,53 @@ impl SnapshotExport {
             at,
             ..SnapshotLabel::default()
         });
-        repositories.perform(&mut *worker, NAME, seal).await?;
+        repositories.perform(&mut *worker, name, seal).await?;
         let mut committed = repositories
-            .perform(&mut *worker, NAME, WorkerJob::Commit)
+            .perform(&mut *worker, name, WorkerJob::Commit)
             .await?;
         worker.close().await;
 
-        let snapshot = committed.snapshots.pop().unwrap_or_default().id;
-        self.unpack(&repositories, NAME, snapshot, scratch).await
+        Ok(committed.snapshots.pop().unwrap_or_default().id)
     }
 
-    async fn unpack(
+    async fn send(
         &self,
         repositories: &DeploymentRepositories,
         name: &str,
         snapshot: String,
-        scratch: &VolumeSpec,
+        to: &mpsc::Sender<NextChunk>,
     ) -> Result<(), CopyError> {
-        let mut worker = self.helpers.worker(&mounts(name, scratch, true)).await?;
-        let restored = repositories
-            .perform(&mut *worker, name, WorkerJob::Restore(snapshot))
-            .await;
+        let request = repositories.request(name, WorkerJob::Export(snapshot));
+        let files = ExportFiles {
+            repositories: repositories.clone(),
+            output: FileCall::Write(request.stream_path()),
+            client: to.clone(),
+        };
 
+        let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
+        let sent = worker.perform(&request, &files).await;
         worker.close().await;
-        restored.map(drop)
+        Ok(sent.map(drop)?)
     }
 }
 
-fn mounts(name: &str, volume: &VolumeSpec, is_writable: bool) -> WorkerMounts {
-    WorkerMounts {
-        volumes: [(name.to_owned(), volume.clone())].into(),
-        // The volume may have been adopted, and has no labels then.
-        granted: Granted {
-            host: true,
-            ..Granted::NONE
-        },
-        is_writable,
+/// A repository, and the output that leads to the client.
+struct ExportFiles {
+    repositories: DeploymentRepositories,
+    output: FileCall,
+    client: mpsc::Sender<NextChunk>,
+}
+
+#[async_trait]
+impl RepositoryFiles for ExportFiles {
+    async fn call(&self, call: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+        if *call != self.output {
+            return self.repositories.call(call, data).await;
+        }
+
+        let sent = self.client.send(Some(Ok(data))).await;
+        sent.map_err(|_| BackupStoreError::Connection("the client has gone".to_owned()))?;
+        Ok(Vec::new())
     }
 }
 

@@ -245,6 +245,9 @@ impl LogArchiver {
             }
         };
 
+        if ended.is_err() && progress.is_removed {
+            writer.abandon();
+        }
         self.append(writer.finish(), progress).await?;
         ended
     }

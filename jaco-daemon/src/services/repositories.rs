@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -23,7 +24,7 @@ use crate::member::LocalMember;
 
 /// Subdirectory of [`STANDBY_DIR`] for a repository that is being deleted.
 const REMOVED: &str = ".removed";
-/// The folder for the repository of an export. No deployment has a name in upper case.
+/// The folder for the repositories of exports. No deployment has a name in upper case.
 pub(super) const EXPORTS: &str = "EXPORT";
 /// Minimum time since its last use before a repository is deleted, so that it does not disappear
 /// between the end of a copy and its record.
@@ -35,23 +36,33 @@ pub(crate) struct NodeRepositories {
     pub(crate) files: Arc<dyn RepositoryFiles>,
     pub(crate) disk: Arc<dyn DataDisk>,
     pub(crate) used_at: Mutex<BTreeMap<PathBuf, Instant>>,
-    /// Locked while [`EXPORTS`] is in use.
-    pub(crate) exporting: tokio::sync::Mutex<()>,
+    /// The number of exports so far. Each one in progress holds a reference.
+    pub(crate) exports: Arc<AtomicU64>,
+}
+
+/// The claim of an export on its repository in [`EXPORTS`].
+pub(super) struct ExportFolder {
+    pub(super) name: String,
+    _claim: Arc<AtomicU64>,
 }
 
 impl NodeRepositories {
-    /// Runs `work`, which may use [`EXPORTS`], and then deletes that folder. Exports take turns.
-    pub(super) async fn with_export<T>(&self, work: impl Future<Output = T>) -> T {
-        let _turn = self.exporting.lock().await;
-        let outcome = work.await;
+    /// Reserves a repository. Each export has its own, so that a slow download delays no other.
+    pub(super) fn export_folder(&self) -> ExportFolder {
+        ExportFolder {
+            name: self.exports.fetch_add(1, Ordering::Relaxed).to_string(),
+            _claim: Arc::clone(&self.exports),
+        }
+    }
 
+    pub(super) async fn end_export(&self, folder: ExportFolder) {
         // The sweep tries again.
-        let _ = self.delete(&self.directory.join(EXPORTS)).await;
-        outcome
+        let path = self.directory.join(EXPORTS).join(&folder.name);
+        let _ = self.delete(&path).await;
     }
 
     fn is_exporting(&self, deployment: &DeploymentName) -> bool {
-        deployment.as_str() == EXPORTS && self.exporting.try_lock().is_err()
+        deployment.as_str() == EXPORTS && Arc::strong_count(&self.exports) > 1
     }
 
     /// Deletes the repositories that are no longer needed.

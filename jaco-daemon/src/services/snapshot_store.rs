@@ -86,10 +86,14 @@ impl DeploymentRepositories {
         volume: &str,
         job: WorkerJob,
     ) -> Result<JobOutcome, CopyError> {
-        let mut request = JobRequest::new(self.deployment.as_str(), volume, &self.password, job);
-        request.is_shared = self.is_shared;
+        Ok(worker.perform(&self.request(volume, job), self).await?)
+    }
 
-        Ok(worker.perform(&request, self).await?)
+    pub(super) fn request(&self, volume: &str, job: WorkerJob) -> JobRequest {
+        JobRequest {
+            is_shared: self.is_shared,
+            ..JobRequest::new(self.deployment.as_str(), volume, &self.password, job)
+        }
     }
 }
 

@@ -15,7 +15,6 @@ use jaco_core::cluster::volume_copies::CopyFinding;
 use jaco_core::cluster::volumes::{VolumeAccess, VolumeId, VolumeSource};
 use jaco_core::id::ReplicaId;
 use jaco_core::manifest::spec::VolumeSpec;
-use jaco_core::node::containers;
 use jaco_core::node::containers::unnamed_volumes;
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::Archive;
@@ -220,7 +219,7 @@ impl VolumeService {
             labels: labels.unwrap_or_default(),
             ..VolumeSpec::default()
         };
-        Ok(self.snapshot_export(id, volume).start(ExportSource::Volume))
+        Ok(self.snapshot_export(id).start(ExportSource::Volume(volume)))
     }
 
     /// Reads a snapshot of a volume from the store.
@@ -232,21 +231,17 @@ impl VolumeService {
     ) -> Box<dyn Archive> {
         self.cleaned_up().await;
 
-        let volume = VolumeSpec::of(id.deployment.as_str(), &id.volume);
-        let volume = containers::owned(&self.member.cluster(), &id.deployment, &id.volume, &volume);
         let source = ExportSource::Backup { store, snapshot };
-        self.snapshot_export(id, volume).start(source)
+        self.snapshot_export(id).start(source)
     }
 
-    fn snapshot_export(&self, id: &VolumeId, volume: VolumeSpec) -> SnapshotExport {
+    fn snapshot_export(&self, id: &VolumeId) -> SnapshotExport {
         SnapshotExport {
             member: self.member.clone(),
-            store: Arc::clone(&self.store),
             helpers: Arc::clone(&self.helpers),
             repositories: Arc::clone(&self.repositories),
             pauses: Arc::clone(&self.pauses),
             id: id.clone(),
-            volume,
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::future::OptionFuture;
 use jaco_core::cluster::ClusterState;
 use jaco_core::node::health::supervision::IO_DEADLINE;
 use tokio::time::{Instant, sleep};
@@ -62,6 +63,8 @@ pub(crate) struct LoopSpec {
 pub(crate) enum Wake {
     Timer,
     TimerOrStateChange,
+    /// Also the election of this member, which the state does not show.
+    TimerStateChangeOrElection,
 }
 
 /// The state that the first pass requires.
@@ -125,6 +128,12 @@ impl Supervisor {
                 continue;
             }
 
+            let elected = (spec.wake == Wake::TimerStateChangeOrElection).then(|| {
+                let status = member.consensus.status();
+                let led_term = if status.is_leader() { status.term } else { 0 };
+                member.consensus.elected_after(led_term)
+            });
+
             let pass = reconciler.reconcile(&state);
             let result = self
                 .with_deadline(name, String::new(), deadline, pass)
@@ -148,7 +157,8 @@ impl Supervisor {
                 // First, so that frequent changes cannot starve it.
                 () = reconciler.woken() => {}
                 () = sleep(timeout) => {}
-                () = changed, if spec.wake == Wake::TimerOrStateChange => {}
+                () = changed, if spec.wake != Wake::Timer => {}
+                Some(()) = OptionFuture::from(elected) => {}
                 () = self.faults.requested(name) => {}
             }
 

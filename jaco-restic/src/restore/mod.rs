@@ -9,6 +9,7 @@
 //! The second tree takes the unchanged files of the first as hard links, and the unchanged chunks
 //! of the other files as copies.
 
+mod export;
 pub(crate) mod flush;
 pub(crate) mod pieces;
 mod place;

@@ -69,6 +69,17 @@ pub(super) fn download<'a>(
     batch: &[Piece<'a>],
     mut visit: impl FnMut(Piece<'a>, &[u8]) -> JobResult<()>,
 ) -> JobResult<()> {
+    download_indexed(reader, batch, |position, data| {
+        visit(batch[position], &data)
+    })
+}
+
+/// Calls `visit` with the position in the batch and the contents of each piece, in any order.
+pub(super) fn download_indexed(
+    reader: BlobReader<'_>,
+    batch: &[Piece<'_>],
+    mut visit: impl FnMut(usize, Vec<u8>) -> JobResult<()>,
+) -> JobResult<()> {
     let ids: Vec<Id> = batch.iter().map(|piece| piece.chunk.id).collect();
     reader.read_each(BlobKind::Data, &ids, |position, data| {
         let piece = batch[position];
@@ -76,7 +87,7 @@ pub(super) fn download<'a>(
             failure.message += &format!(", in {}", shown(piece.path));
             failure
         })?;
-        visit(piece, &data)
+        visit(position, data)
     })
 }
 

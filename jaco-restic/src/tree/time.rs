@@ -27,6 +27,11 @@ impl FileTime {
         Self { seconds, nanos }
     }
 
+    /// Returns the whole seconds since the epoch, or zero for an earlier time.
+    pub(crate) fn unix_seconds(self) -> u64 {
+        self.seconds.try_into().unwrap_or_default()
+    }
+
     pub(crate) fn now() -> Self {
         Timestamp::now().into()
     }

@@ -4,6 +4,7 @@
 
 mod capture;
 mod damage;
+mod export;
 mod formats;
 mod import;
 mod pauses;

@@ -27,6 +27,8 @@ use super::state::State;
 /// The folder below a host's directory where a tmpfs is mounted.
 pub(super) const MEMORY: &str = "memory";
 const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// The equivalent of the unit's `CPUWeight`.
+const NICENESS: i32 = -10;
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The environment variable with the folder of `jaco` and `jacod`.
 const BINARIES: &str = "JACO_BIN_DIR";
@@ -215,6 +217,7 @@ impl Daemon {
         }
         let enclosed = self.enclosed.load(Ordering::Relaxed);
         self.process.start_after(&self.namespace, command, || {
+            rustix::process::setpriority_process(None, NICENESS)?;
             if enclosed {
                 cgroup::bind_as_root(self.namespace.name())?;
             }

@@ -65,7 +65,7 @@ pub use engine::Engine;
 pub use host::Host;
 pub use layout::{BEDS, Layout};
 pub use machine::{Debian, Machine};
-pub use namespace::Namespace;
+pub use namespace::{Namespace, checked};
 pub use poll::{SOON, poll_ok, poll_until};
 pub use process::memory_of;
 pub use registry::{Registry, USER};

@@ -111,6 +111,23 @@ pub(super) fn ip(lines: &[String]) -> Result<()> {
     Ok(())
 }
 
+/// Checks that a finished command has succeeded.
+///
+/// # Errors
+///
+/// Fails with its status and all of its output.
+pub fn checked(output: &Output) -> Result<()> {
+    let stdout = String::from_utf8_lossy(&output.stdout);
+
+    ensure!(
+        output.status.success(),
+        "{}: {stdout}{}",
+        output.status,
+        stderr_of(output)
+    );
+    Ok(())
+}
+
 /// Returns the trimmed stderr of a finished command.
 pub(super) fn stderr_of(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).trim().to_owned()

@@ -26,6 +26,7 @@ pub async fn suite(archive: &dyn LogArchive) {
 /// Returns the update that adds the lines with these numbers to a deployment's only segment.
 pub(super) fn update(deployment: &str, numbers: Range<usize>) -> SegmentUpdate {
     let segment = LogSegment {
+        gap: None,
         origin: LogOrigin {
             deployment: deployment.into(),
             service: "web".into(),

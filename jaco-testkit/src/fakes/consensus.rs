@@ -104,6 +104,10 @@ impl Consensus for FakeConsensus {
         Arc::clone(&self.shared.lock().state)
     }
 
+    async fn elected_after(&self, term: u64) {
+        poll_election(self, term).await;
+    }
+
     async fn applied_after(&self, index: u64) {
         let (wake, woken) = oneshot::channel();
         {
@@ -167,5 +171,16 @@ impl MemberLog for FakeConsensus {
 
     async fn is_revoked_by(&self, _: &str) -> bool {
         false
+    }
+}
+
+/// Implements [`Consensus::elected_after`] for a log that has no events.
+pub(crate) async fn poll_election(consensus: &dyn Consensus, term: u64) {
+    loop {
+        let status = consensus.status();
+        if status.is_leader() && status.term > term {
+            return;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     }
 }

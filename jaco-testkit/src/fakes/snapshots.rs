@@ -120,7 +120,7 @@ impl SnapshotFolder<'_> {
         Ok(listing.into_iter().map(|(name, _)| name).collect())
     }
 
-    async fn call(&self, call: FileCall, data: Vec<u8>) -> Result<Vec<u8>, JobFailure> {
+    pub(super) async fn call(&self, call: FileCall, data: Vec<u8>) -> Result<Vec<u8>, JobFailure> {
         let answer = self.files.call(&call, data).await;
         answer.map_err(|error| JobFailure::other(error.to_string()))
     }

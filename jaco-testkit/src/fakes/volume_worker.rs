@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use jaco_core::ports::RuntimeError;
-use jaco_core::ports::volume_copies::{RepositoryFiles, VolumeWorker, WorkerMounts};
+use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles, VolumeWorker, WorkerMounts};
 use jaco_core::ports::volume_worker::{
     JobFailure, JobFailureKind, JobOutcome, JobRequest, SnapshotLabel, WorkerJob,
 };
@@ -126,6 +126,10 @@ impl FakeWorker {
             }
 
             WorkerJob::RequireRemovable | WorkerJob::Measure => {}
+            WorkerJob::Export(id) => {
+                let output = FileCall::Write(folder.request.stream_path());
+                folder.call(output, folder.load(id).await?.data).await?;
+            }
             WorkerJob::Verify(id) => drop(folder.load(id).await?),
             WorkerJob::Repair => {
                 folder.require().await?;

@@ -3,8 +3,11 @@
 
 mod apply;
 mod backup;
+mod commands;
 mod conformance;
 mod dns;
+mod edit_loop;
+mod everyday;
 mod failover;
 mod floating;
 mod ingress;
@@ -50,6 +53,12 @@ enum Action {
     },
     /// Queries for cluster names, compared with dnsmasq.
     Dns,
+    /// Every everyday command and console document, at two sizes.
+    Commands,
+    /// From an edit to the live site, compared with docker compose.
+    Edit,
+    /// Small commands compared with docker compose, an export, and the daemons at rest.
+    Everyday,
     /// Loss of the leader and of a host, compared with Docker Swarm.
     Failover,
     /// Loss of the host with a floating address, compared with keepalived.
@@ -76,7 +85,7 @@ enum Action {
     Standby,
     /// A new version of a large image to three nodes, compared with a registry.
     Push,
-    /// A rolling update of three replicas, compared with Docker Swarm.
+    /// Rolling updates of 3 and 30 replicas, compared with Docker Swarm.
     Rollout,
     /// A cluster with a thousand replicas, and one with 30 hosts.
     Scale {
@@ -121,6 +130,9 @@ fn main() -> Result<()> {
         Action::Apply => apply::main(),
         Action::Backup { data } => backup::main(data),
         Action::Dns => dns::main(),
+        Action::Commands => commands::main(),
+        Action::Edit => edit_loop::main(),
+        Action::Everyday => everyday::main(),
         Action::Failover => failover::main(),
         Action::Floating => floating::main(),
         Action::Ingress => ingress::main(),

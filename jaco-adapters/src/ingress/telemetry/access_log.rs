@@ -1,8 +1,8 @@
 //! The access log, with one line per request.
 //!
-//! A worker only appends to its own buffer. A separate thread periodically drains the buffers and
-//! writes the lines, so a slow writer delays no request. A full buffer drops lines, which are
-//! counted and reported.
+//! A worker only appends to its own buffer. The first line wakes a separate thread, which drains
+//! the buffers a little later, so a slow writer delays no request. A full buffer drops lines, which
+//! are counted and reported.
 //!
 //! That thread yields after every few lines. Otherwise a request whose process wakes up on the same
 //! core would wait for the entire batch.
@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::SocketAddrV4;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
-use std::thread;
+use std::sync::{Arc, OnceLock, Weak};
+use std::thread::{self, Thread};
 use std::time::Duration;
 
 use hyper::header::{HOST, HeaderValue};
@@ -79,7 +79,10 @@ pub(super) fn is_on() -> bool {
 
 /// The unwritten lines of one worker.
 #[derive(Default)]
-pub(crate) struct Buffer(Mutex<AccessLogLines>);
+pub(crate) struct Buffer {
+    lines: Mutex<AccessLogLines>,
+    writer: OnceLock<Thread>,
+}
 
 #[derive(Default)]
 struct AccessLogLines {
@@ -142,10 +145,14 @@ impl Buffer {
         bytes: u64,
         duration: Duration,
     ) -> bool {
-        let mut buffer = self.0.lock();
+        let mut buffer = self.lines.lock();
         if buffer.lines.len() >= MAX_LINES || buffer.text.len() >= MAX_TEXT {
             return false;
         }
+        if buffer.lines.is_empty() {
+            self.wake_writer();
+        }
+
         let host = entry.host.as_ref().and_then(|host| host.to_str().ok());
         let authority = entry.uri.authority().map(|authority| authority.as_str());
         let request_id = entry.request_id.as_ref().and_then(|id| id.to_str().ok());
@@ -173,8 +180,21 @@ impl Buffer {
 
     /// Swaps the buffered lines with the empty buffer `other`.
     fn swap(&self, other: &mut AccessLogLines) {
-        let mut buffer = self.0.lock();
+        let mut buffer = self.lines.lock();
         std::mem::swap(&mut *buffer, other);
+    }
+
+    fn wake_writer(&self) {
+        if let Some(writer) = self.writer.get() {
+            writer.unpark();
+        }
+    }
+}
+
+/// Lets the writer notice that its last worker has exited.
+impl Drop for Buffer {
+    fn drop(&mut self) {
+        self.wake_writer();
     }
 }
 
@@ -199,10 +219,12 @@ pub(crate) fn start(
                 return;
             }
             for buffer in alive {
+                buffer.writer.get_or_init(thread::current);
                 buffer.swap(&mut lines);
                 lines.write(&mut output);
             }
             report_dropped(&counts.dropped_log_lines, &mut dropped);
+            thread::park();
         }
     })?;
     Ok(())
@@ -359,7 +381,10 @@ mod tests {
             buffer.add(&entry, StatusCode::OK, 0, Duration::ZERO);
         }
         tracing::subscriber::with_default(subscriber, || {
-            buffer.0.lock().write(&mut AccessLogOutput::BatchedEvents);
+            buffer
+                .lines
+                .lock()
+                .write(&mut AccessLogOutput::BatchedEvents);
         });
 
         let log = std::fs::read_to_string(path).unwrap();

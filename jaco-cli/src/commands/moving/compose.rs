@@ -5,7 +5,6 @@ use std::env;
 use std::ffi::OsStr;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use jaco_core::error::{Error, ErrorCode};
 use jaco_core::moving::stack::{ComposeContainer, ComposeMount, ComposeStack};
@@ -24,28 +23,9 @@ const NUMBER_LABEL: &str = "com.docker.compose.container-number";
 const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
 const VOLUME_LABEL: &str = "com.docker.compose.volume";
 
-/// Maximum time for a listing that a command can do without.
-const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// Returns true if this machine runs a Docker Engine, whether or not the user may call it.
 pub(super) fn has_engine() -> bool {
     env::var_os("DOCKER_HOST").is_none() && Path::new("/var/run/docker.sock").exists()
-}
-
-/// Returns the running containers, or none if Docker is missing or slow.
-pub(in crate::commands) async fn running() -> Vec<ComposeContainer> {
-    match tokio::time::timeout(LISTING_TIMEOUT, inspect("container", &[])).await {
-        Ok(Ok(containers)) => containers.iter().map(describe).collect(),
-        _ => Vec::new(),
-    }
-}
-
-/// Inspects an image. Returns `None` if it is missing, or Docker is missing or slow.
-pub(in crate::commands) async fn local_image(name: &str) -> Option<Value> {
-    let arguments = ["image", "inspect", "--format", "{{json .}}", "--", name];
-    let output = tokio::time::timeout(LISTING_TIMEOUT, docker(&arguments)).await;
-
-    serde_json::from_str(&output.ok()?.ok()?).ok()
 }
 
 /// Returns the stack of the project in the current folder. `name` is the name that its files give
@@ -146,7 +126,7 @@ fn key_and_name(volume: &Value) -> Option<(String, String)> {
         .then(|| (text(&labels[VOLUME_LABEL]), text(&volume["Name"])))
 }
 
-fn describe(inspected: &Value) -> ComposeContainer {
+pub(super) fn describe(inspected: &Value) -> ComposeContainer {
     let policy = &inspected["HostConfig"]["RestartPolicy"];
 
     let mut container = ComposeContainer {

@@ -4,6 +4,7 @@ pub(super) mod compose;
 pub(super) mod import;
 pub(super) mod inbound;
 mod journal;
+pub(super) mod local_engine;
 pub(crate) mod outbound;
 mod sender;
 

@@ -26,7 +26,7 @@ use crate::id::NodeName;
 
 /// Silence after which a node loses its addresses. It is shorter than for replicas, because
 /// containers work without their daemon and the ingress does not.
-const MAX_SILENCE: Duration = Duration::from_millis(1_500);
+const MAX_SILENCE: Duration = Duration::from_millis(1_250);
 /// The time for which an address may wait for a stopped daemon. Its replicas move after that too.
 pub(crate) const RESTART_GRACE: Duration = UNREACHABLE_AFTER;
 

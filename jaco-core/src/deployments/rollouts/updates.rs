@@ -66,11 +66,8 @@ pub(crate) fn begin(
         record.data = update_data::begin_after_deletion(state, deployment, &record.hooks);
     }
 
-    if deployment.revision().is_update() && !deployment.rollouts.is_empty() {
-        record.overlapping = deployment.revision().bundle.unpaced_services();
-        record
-            .overlapping
-            .retain(|name| deployment.is_rolling_out(name));
+    if !deployment.rollouts.is_empty() {
+        record.overlapping = unpaced_rollouts(deployment);
     }
 
     deployment.change_update(deployment.current, |stored| *stored = record);
@@ -304,4 +301,19 @@ pub(super) fn require_no_stage(deployment: &Deployment, name: &ServiceName) -> R
 pub(crate) fn awaits_restore(state: &ClusterState, deployment: &Deployment) -> bool {
     deployment.revision().cause == RevisionCause::Restore
         && state.volume_copies.has_transfer(&deployment.name)
+}
+
+/// Returns the services that are rolling out, and whose files leave the pace of that to JACO.
+fn unpaced_rollouts(deployment: &Deployment) -> BTreeSet<ServiceName> {
+    let bundle = &deployment.revision().bundle;
+    let of_rollbacks = bundle.unpaced_services("rollback_config");
+
+    // A pace that saves memory in an update must also hold in its rollback.
+    let mut services = bundle.unpaced_services("update_config");
+    services.retain(|name| {
+        let rollout = deployment.rollouts.get(name);
+        let is_rollback = rollout.is_some_and(|rollout| rollout.is_rollback);
+        deployment.is_rolling_out(name) && (!is_rollback || of_rollbacks.contains(name))
+    });
+    services
 }

@@ -25,11 +25,12 @@ use crate::error::Error;
 use crate::id::{DeploymentName, Identity};
 use crate::manifest::Bundle;
 use crate::manifest::annotations::SourceCommit;
+use crate::node::health::intervals::RESYNC_INTERVAL;
 use crate::notice::Notice;
 use crate::time::Timestamp;
 
 /// The interval at which the leader looks for polls that are due.
-pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of polls at a time, without those that build.
 pub const MAX_POLLS: usize = 4;
 /// The time after which a rejected commit is fetched again. The cluster may have changed.
@@ -138,6 +139,15 @@ impl PollTimes {
         });
 
         is_time && (record.is_forced || !record.is_paused)
+    }
+}
+
+/// Returns the time until the leader must look for due polls, unless the state changes.
+pub fn check_interval(state: &ClusterState) -> Duration {
+    if state.sources.is_empty() {
+        RESYNC_INTERVAL
+    } else {
+        CHECK_INTERVAL
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -61,6 +62,31 @@ pub struct LogSegment {
     pub text_bytes: usize,
     /// The size after compression, which the archive fills in.
     pub stored_bytes: u64,
+    /// The time in which the archive has missed lines of this container, up to the segment's end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gap: Option<LogGap>,
+}
+
+/// A time in which a container has written more than the archive could read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogGap {
+    /// The time of the last line before the gap, or zero at the start of a log.
+    pub after: Timestamp,
+    /// The time of the first line after the gap, or `None` at the end of a log.
+    pub before: Option<Timestamp>,
+}
+
+impl fmt::Display for LogGap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the archive lacks some of its lines")?;
+        if self.after > Timestamp::default() {
+            write!(f, " since {}", self.after)?;
+        }
+        if let Some(before) = self.before {
+            write!(f, " until {before}")?;
+        }
+        f.write_str(", because they came faster than it reads")
+    }
 }
 
 /// A position in a log. Many lines can have the same time, so it counts them.
@@ -95,6 +121,8 @@ pub struct SegmentWriter {
     lines: Vec<LogLine>,
     /// The position up to which the log is already archived.
     archived: LogCursor,
+    /// The number of lines that have been read, and the time of the first.
+    read: (u32, Timestamp),
 }
 
 impl LogSegment {
@@ -152,6 +180,7 @@ impl SegmentWriter {
             segment,
             lines: Vec::new(),
             archived,
+            read: (0, Timestamp::default()),
         }
     }
 
@@ -162,11 +191,23 @@ impl SegmentWriter {
 
     /// Adds a line, unless it is already archived. Returns an update if that fills a segment.
     pub fn push(&mut self, mut line: LogLine) -> Option<SegmentUpdate> {
-        let segment = &mut self.segment;
-        let at = *line.at.get_or_insert(segment.end.at);
+        let at = *line.at.get_or_insert(self.segment.end.at);
+        let (count, first) = &mut self.read;
+        *count += 1;
+        if *count == 1 {
+            *first = at;
+        }
+
+        // A read that is as long as it may be, and does not reach back to the archive, was cut.
+        let (is_cut, first) = (*count == MAX_READ_LINES, *first);
+        if is_cut && first > self.archived.at {
+            self.record_gap(self.archived.at, Some(first));
+        }
         if self.archived.skip(at) {
             return None;
         }
+
+        let segment = &mut self.segment;
         let end = line.text.floor_char_boundary(MAX_LINE_BYTES);
         line.text.truncate(end);
         line.text.shrink_to_fit();
@@ -186,6 +227,17 @@ impl SegmentWriter {
         })
     }
 
+    /// Records that the rest of the log will never be read.
+    pub fn abandon(&mut self) {
+        self.record_gap(self.segment.end.at, None);
+    }
+
+    /// Records a gap. A segment with several has one that covers them all.
+    fn record_gap(&mut self, after: Timestamp, before: Option<Timestamp>) {
+        let after = self.segment.gap.map_or(after, |earlier| earlier.after);
+        self.segment.gap = Some(LogGap { after, before });
+    }
+
     /// Returns the update with the remaining lines, if there are any.
     pub fn finish(self) -> Option<SegmentUpdate> {
         let Self { segment, lines, .. } = self;
@@ -202,6 +254,7 @@ fn empty(origin: LogOrigin, number: u64, end: LogCursor) -> LogSegment {
         lines: 0,
         text_bytes: 0,
         stored_bytes: 0,
+        gap: None,
     }
 }
 

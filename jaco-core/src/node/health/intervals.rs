@@ -9,10 +9,10 @@ pub const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Window in which state changes are batched into one plan.
 pub const PLAN_DEBOUNCE: Duration = Duration::from_millis(20);
-/// Interval at which a node checks whether it is the leader, which the state does not show.
-pub const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval at which the leader compares the raft group with the members.
 pub const MEMBERSHIP_INTERVAL: Duration = Duration::from_millis(200);
+/// The same while all members vote and answer. None can become a suspect within that time.
+pub const STEADY_MEMBERSHIP_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which a node checks whether its report has changed.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// The report interval until the cluster has the node's first report.

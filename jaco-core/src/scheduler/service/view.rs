@@ -330,17 +330,18 @@ impl<'a> ServiceView<'a> {
             let listening = self
                 .current
                 .iter()
-                .filter(|replica| self.update.is_listening(replica));
+                .filter(|replica| self.update.lacks_only_time(replica));
             (OVERLAPPING_STEPS, listening.count())
         } else {
             (1, self.stable())
         };
 
-        let most = self.wanted + steps * parallelism;
+        let grown = self.update.grown_batch(self.stable(), self.wanted);
+        let most = self.wanted + grown.max(steps * parallelism);
         let unstable = self.current.len() - started;
         most.saturating_sub(have + self.leaving.len())
             .min(self.wanted.saturating_sub(self.current.len()))
-            .min(parallelism.saturating_sub(unstable))
+            .min(grown.max(parallelism).saturating_sub(unstable))
     }
 
     /// Returns the outdated replicas, first those with the fewest replacements on their node.

@@ -48,6 +48,7 @@ fn segment(service: &str, at: u64) -> LogSegment {
         lines: 10,
         text_bytes: 100,
         stored_bytes: MIB,
+        gap: None,
     }
 }
 
@@ -226,4 +227,23 @@ fn full_segments_are_numbered_in_sequence() {
     });
 
     assert_eq!(numbers, [5, 6]);
+}
+
+#[test]
+fn read_that_does_not_reach_the_archive_leaves_a_gap() {
+    let gaps = |first: u64, count: u32| {
+        let stored = vec![segment("web", 100)];
+        let mut writer = SegmentWriter::resume(origin("web"), stored, LogCursor::default());
+        let lines = (first..).take(count as usize);
+        let mut updates = Vec::from_iter(lines.filter_map(|at| writer.push(line(at, "x".into()))));
+        updates.extend(writer.finish());
+
+        let gaps = updates.into_iter().filter_map(|update| update.segment.gap);
+        Vec::from_iter(gaps.map(|gap| (gap.after.0, gap.before)))
+    };
+    let limit = jaco_core::node::containers::log_archive::MAX_READ_LINES;
+
+    assert_eq!(gaps(500, limit), [(100, Some(Timestamp(500)))]);
+    assert_eq!(gaps(100, limit), []);
+    assert_eq!(gaps(500, limit - 1), []);
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use jaco_core::ports::volume_copies::FileCall;
+use jaco_core::ports::volume_worker::wire;
 use jaco_restic::{CallError, FileCalls};
 use parking_lot::Mutex;
 
@@ -113,6 +114,10 @@ impl FileCalls for MemoryStore {
                 let file = files.get(&path).ok_or(CallError::Missing)?;
                 let (offset, length) = range.unwrap_or((0, file.len() as u32));
                 file[offset as usize..][..length as usize].to_vec()
+            }
+            FileCall::Write(path) if path.ends_with(wire::STREAM) => {
+                files.entry(path).or_default().extend(data);
+                Vec::new()
             }
             FileCall::Write(path) => {
                 files.insert(path, data.to_vec());

@@ -300,6 +300,10 @@ impl Consensus for SimLog {
         Arc::clone(&self.applied.borrow().state)
     }
 
+    async fn elected_after(&self, term: u64) {
+        crate::fakes::consensus::poll_election(self, term).await;
+    }
+
     async fn applied_after(&self, index: u64) {
         self.applied_to(index + 1).await;
     }

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use jaco_benches::clusters::{
-    CONVERGENCE_TIMEOUT, alarms, jaco_leader, others, wait_for_containers,
+    CONVERGENCE_TIMEOUT, alarms, jaco_leader, others, processor_time, wait_for_containers,
 };
-use jaco_benches::peer::{processor_times, setting};
+use jaco_benches::peer::setting;
 use jaco_benches::{Row, median};
 use jaco_testkit::bed::{Bed, Host, cluster_status, join, memory_of, poll_ok};
 use jaco_testkit::project::Project;
@@ -117,17 +117,16 @@ fn rest(bed: &Bed, members: &[&Host]) -> Result<RestingCost> {
     let leader = jaco_leader(bed, members)?;
     let pids: Option<Vec<i32>> = members.iter().map(|host| host.daemon().pid()).collect();
     let pids = pids.context("a daemon has exited")?;
-    let used =
-        |pid: i32| -> Result<Duration> { Ok(processor_times(pid.try_into()?)?.into_iter().sum()) };
 
     sleep(span / 2);
-    let before: Vec<Duration> = pids.iter().copied().map(used).collect::<Result<_>>()?;
+    let before = members.iter().copied().map(processor_time);
+    let before: Vec<Duration> = before.collect::<Result<_>>()?;
     sleep(span);
 
     let mut figures = Vec::new();
-    for (pid, before) in pids.into_iter().zip(before) {
+    for ((host, pid), before) in members.iter().zip(pids).zip(before) {
         figures.push([
-            (used(pid)? - before).as_secs_f64() * 1e3 / span.as_secs_f64(),
+            (processor_time(host)? - before).as_secs_f64() * 1e3 / span.as_secs_f64(),
             memory_of(pid, "VmRSS")? as f64 / f64::from(1 << 20),
             memory_of(pid, "RssAnon")? as f64 / f64::from(1 << 20),
         ]);

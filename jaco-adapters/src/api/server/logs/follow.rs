@@ -74,8 +74,18 @@ async fn pump(query: &LogQuery, replica: &Replica, mut progress: LiveProgress) -
                 options.tail = None;
             }
             let at = line.at.or(options.since).unwrap_or_default();
-            if query.matches(at, &line.text).await? {
-                query.send(query::message(id, &replica.node, line)).await?;
+            let container = String::new();
+            for read in query
+                .select(vec![query::ReadLine {
+                    at,
+                    line,
+                    container,
+                }])
+                .await?
+            {
+                query
+                    .send(query::message(id, &replica.node, read.line))
+                    .await?;
             }
         };
         if let Some(reason) = failure {

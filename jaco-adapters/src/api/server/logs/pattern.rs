@@ -1,7 +1,8 @@
 //! Searches log lines for the pattern of `jaco logs --grep`.
 //!
 //! One line can take a second to search with a regular expression. Those searches therefore run on
-//! other threads, one for each caller, and each call has a budget.
+//! other threads, one for each caller, and each call has a budget. A thread gets a batch of lines,
+//! because reaching it costs more than searching an ordinary one.
 
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -23,6 +24,8 @@ const MAX_PATTERN_BYTES: usize = 1_000;
 const MAX_COMPILED_BYTES: usize = 32 << 10;
 /// Number of bytes that are searched at the start of each line.
 const MAX_SEARCHED_BYTES: usize = 16 << 10;
+/// Size from which a batch is complete. It then takes about as long as the longest line.
+pub(super) const BATCH_BYTES: usize = MAX_SEARCHED_BYTES;
 /// Maximum number of callers that search at once. On a single thread, a caller with cheap lines
 /// would wait for one of another caller's expensive lines after each of them.
 const MAX_THREADS: u32 = 4;
@@ -72,11 +75,16 @@ impl LinePattern {
         })
     }
 
-    /// Searches one line. Fails once the call has used up its budget.
-    pub(super) async fn matches(&self, line: &str) -> Result<bool, Status> {
-        let line = &line[..line.floor_char_boundary(MAX_SEARCHED_BYTES)];
+    /// Returns the lines that match. Fails once the call has used up its budget.
+    pub(super) async fn select<T: AsRef<str> + Send + 'static>(
+        &self,
+        mut lines: Vec<T>,
+    ) -> Result<Vec<T>, Status> {
         let (regex, caller, began, spent) = match self {
-            Self::Literal(text) => return Ok(line.contains(text)),
+            Self::Literal(text) => {
+                lines.retain(|line| searched_part(line.as_ref()).contains(text));
+                return Ok(lines);
+            }
             Self::Expression {
                 regex,
                 caller,
@@ -94,22 +102,33 @@ impl LinePattern {
 
         // The thread holds the turns, because it keeps running if the client disconnects.
         let turns = (own_turn, SEARCHING.acquire().await);
-        let (regex, line) = (Arc::clone(regex), line.to_owned());
+        let regex = Arc::clone(regex);
         let searched = tokio::task::spawn_blocking(move || {
             let start = Instant::now();
-            (regex.is_match(&line), start.elapsed(), turns)
+            lines.retain(|line| regex.is_match(searched_part(line.as_ref())));
+            (lines, start.elapsed(), turns)
         });
         let searched = searched.await.map_err(jaco_core::error::Error::internal);
-        let (is_match, time, _turns) = searched.map_err(refuse)?;
+        let (lines, time, _turns) = searched.map_err(refuse)?;
 
         *spent.lock() += time;
-        Ok(is_match)
+        Ok(lines)
     }
+}
+
+fn searched_part(line: &str) -> &str {
+    &line[..line.floor_char_boundary(MAX_SEARCHED_BYTES)]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl LinePattern {
+        async fn matches(&self, line: &'static str) -> Result<bool, Status> {
+            Ok(self.select(vec!["", line]).await? == [line])
+        }
+    }
 
     fn pattern(text: &str) -> LinePattern {
         LinePattern::new(text, &Identity::new("ada")).unwrap()

@@ -7,7 +7,7 @@ use jaco_client::transport::convert::invalid;
 use jaco_core::cluster::deployment::Phase;
 use jaco_core::id::{DeploymentName, Identity, NodeName, ReplicaId};
 use jaco_core::manifest::SecretValues;
-use jaco_core::node::containers::log_archive::{LogSegment, SegmentFilter};
+use jaco_core::node::containers::log_archive::{LogGap, LogSegment, SegmentFilter};
 use jaco_core::node::view::log_sources::{HeldSegment, best_copies};
 use jaco_core::node::view::logs::Selection;
 use jaco_core::ports::NodeApi;
@@ -30,6 +30,21 @@ pub(super) struct LineFilter {
     pattern: Option<LinePattern>,
     /// The number of lines to send from the end of each source, among those that match.
     pub(super) tail: Option<u32>,
+}
+
+/// A line before the filter.
+pub(super) struct ReadLine {
+    /// The line's own time, or else that of the line before it.
+    pub(super) at: Timestamp,
+    pub(super) line: LogLine,
+    /// The archived container that the line is from, or empty.
+    pub(super) container: String,
+}
+
+impl AsRef<str> for ReadLine {
+    fn as_ref(&self) -> &str {
+        &self.line.text
+    }
 }
 
 /// The state that the tasks of one call share.
@@ -88,6 +103,11 @@ impl LineFilter {
     pub(super) fn overlaps(&self, segment: &LogSegment) -> bool {
         self.since <= Some(segment.end.at) && !self.is_too_late(segment.first)
     }
+
+    /// Returns true if the lines that an archive lacks can be in the selected time.
+    pub(super) fn overlaps_gap(&self, gap: &LogGap) -> bool {
+        gap.before.is_none_or(|before| self.since <= Some(before)) && !self.is_too_late(gap.after)
+    }
 }
 
 impl LogQuery {
@@ -114,19 +134,19 @@ impl LogQuery {
         self.archives.get_or_init(list).await
     }
 
-    /// Returns true if the filter selects a line. Returns `None` if the search is too expensive,
+    /// Returns the lines that the filter selects. Returns `None` if the search is too expensive,
     /// which ends the call with an error.
-    pub(super) async fn matches(&self, at: Timestamp, text: &str) -> Option<bool> {
+    pub(super) async fn select(&self, mut lines: Vec<ReadLine>) -> Option<Vec<ReadLine>> {
         // A search through lines that are already in memory must not starve other tasks.
         tokio::task::coop::consume_budget().await;
         let filter = &self.filter;
-        let is_in_time = filter.since <= Some(at) && !filter.is_too_late(at);
-        let Some(pattern) = filter.pattern.as_ref().filter(|_| is_in_time) else {
-            return Some(is_in_time);
+        lines.retain(|line| filter.since <= Some(line.at) && !filter.is_too_late(line.at));
+        let Some(pattern) = filter.pattern.as_ref().filter(|_| !lines.is_empty()) else {
+            return Some(lines);
         };
 
-        match pattern.matches(text).await {
-            Ok(is_match) => Some(is_match),
+        match pattern.select(lines).await {
+            Ok(lines) => Some(lines),
             Err(status) => {
                 let _ = self.sender.send(Err(status)).await;
                 None

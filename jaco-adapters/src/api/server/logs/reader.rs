@@ -6,18 +6,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jaco_core::id::ReplicaId;
-use jaco_core::node::containers::log_archive::LogCursor;
+use jaco_core::node::containers::log_archive::{LogCursor, LogGap};
 use jaco_core::node::view::log_sources::{HeldSegment, LogSource};
 use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_logs::{LogLine, LogLines, LogOptions};
 use jaco_core::time::Timestamp;
 use tokio::time::timeout;
 
-use super::query::{self, LogQuery};
+use super::pattern::BATCH_BYTES;
+use super::query::{self, LogQuery, ReadLine};
 use crate::transport::proto::v1 as proto;
 
 /// Maximum time to wait for the next line of a container. All other sources wait as well.
 const LINE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The bytes that a line counts in a batch in addition to its text.
+const LINE_OVERHEAD: usize = 16;
 
 /// A line or a notice, and its place in the merged log.
 pub(super) struct TimedLine {
@@ -44,10 +48,15 @@ pub(super) struct SourceReader {
     pass: Option<SourcePass>,
     /// The number of matching lines that come before the tail.
     skip: usize,
+    /// The gaps of the archive that are still to be reported.
+    gaps: VecDeque<LogGap>,
 }
 
 /// One pass over the matching lines of a source.
 struct SourcePass {
+    /// The matching lines and the notices that have been read ahead.
+    selected: VecDeque<TimedLine>,
+    is_over: bool,
     lines: VecDeque<LogLine>,
     /// The archived container that `lines` are from, or empty.
     container: String,
@@ -72,8 +81,12 @@ enum LiveLog {
 
 impl SourceReader {
     pub(super) fn new(query: Arc<LogQuery>, mut source: LogSource, end: Option<Timestamp>) -> Self {
+        let gaps = source.segments.iter().filter_map(|held| held.segment.gap);
+        let gaps = gaps.filter(|gap| query.filter.overlaps_gap(gap)).collect();
+
         (source.segments).retain(|held| query.filter.overlaps(&held.segment));
         Self {
+            gaps,
             query,
             source,
             end,
@@ -90,6 +103,15 @@ impl SourceReader {
 
     /// Returns the next line or notice.
     pub(super) async fn next(&mut self) -> Option<TimedLine> {
+        if let Some(gap) = self.gaps.pop_front() {
+            let source = &self.source;
+            let line = query::missing(source.replica.as_str(), &source.node, gap.to_string());
+            return Some(TimedLine {
+                at: self.start(),
+                line,
+            });
+        }
+
         if self.pass.is_none() {
             self.pass = Some(self.begin().await);
         }
@@ -144,6 +166,8 @@ impl SourcePass {
             })
         });
         Self {
+            selected: VecDeque::new(),
+            is_over: false,
             lines: last_lines.collect(),
             container: String::new(),
             segments: source.segments.iter().cloned().collect(),
@@ -166,27 +190,60 @@ impl SourcePass {
         source: &LogSource,
         end: Option<Timestamp>,
     ) -> Option<TimedLine> {
-        loop {
-            let line = match self.read(query, source).await? {
-                Ok(line) => line,
-                Err(reason) => {
-                    let line = query::missing(source.replica.as_str(), &source.node, reason);
-                    return Some(TimedLine { at: self.at, line });
+        while self.selected.is_empty() && !self.is_over {
+            let (batch, failure) = self.read_batch(query, source, end).await;
+
+            let lines = query
+                .select(batch)
+                .await?
+                .into_iter()
+                .map(|read| TimedLine {
+                    at: read.at,
+                    line: proto::LogsLine {
+                        failed_revision: source.failed_run.as_ref().map_or(0, |run| run.revision),
+                        archived_container: read.container,
+                        ..query::message(&source.replica, &source.node, read.line)
+                    },
+                });
+            self.selected.extend(lines);
+            self.selected.extend(failure.map(|reason| TimedLine {
+                at: self.at,
+                line: query::missing(source.replica.as_str(), &source.node, reason),
+            }));
+        }
+        self.selected.pop_front()
+    }
+
+    /// Returns the next lines, and the reason why those after them are missing, if they are.
+    async fn read_batch(
+        &mut self,
+        query: &LogQuery,
+        source: &LogSource,
+        end: Option<Timestamp>,
+    ) -> (Vec<ReadLine>, Option<String>) {
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+
+        while bytes < BATCH_BYTES && !self.is_over {
+            match self.read(query, source).await {
+                None => self.is_over = true,
+                Some(Err(reason)) => return (batch, Some(reason)),
+                Some(Ok(line)) => {
+                    let at = line.at.unwrap_or(self.at);
+                    self.at = at;
+                    self.is_over = query.filter.is_too_late(at) || end.is_some_and(|end| at >= end);
+                    bytes += line.text.len() + LINE_OVERHEAD;
+
+                    let container = self.container.clone();
+                    batch.extend((!self.is_over).then_some(ReadLine {
+                        at,
+                        line,
+                        container,
+                    }));
                 }
-            };
-            self.at = line.at.unwrap_or(self.at);
-            if query.filter.is_too_late(self.at) || end.is_some_and(|end| self.at >= end) {
-                return None;
-            }
-            if query.matches(self.at, &line.text).await? {
-                let line = proto::LogsLine {
-                    failed_revision: source.failed_run.as_ref().map_or(0, |run| run.revision),
-                    archived_container: self.container.clone(),
-                    ..query::message(&source.replica, &source.node, line)
-                };
-                return Some(TimedLine { at: self.at, line });
             }
         }
+        (batch, None)
     }
 
     /// Returns the next line, or the reason why some lines are missing.
