@@ -244,7 +244,12 @@ impl Bundle {
             return Ok(BTreeSet::new());
         };
         let old = uses.hashes();
-        let new = newer.hashes();
+        let mut new = newer.hashes();
+
+        // In place of an env file, a release gets every stored variable. One that it lacks is gone.
+        for name in uses.supplied.keys().filter(|name| newer.reads(name)) {
+            new.entry(name.clone()).or_default();
+        }
 
         let mut kept = BTreeSet::new();
         for (name, hash) in &new {

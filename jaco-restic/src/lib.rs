@@ -11,12 +11,14 @@
 //! | `capture` | turns a volume into a snapshot |
 //! | `restore` | turns a snapshot into a volume |
 //! | `import` | copies a folder of the client into a volume |
+//! | `export` | writes a tar archive |
 //! | `wal_feed` | passes a write-ahead log to the server that replays it |
 
 mod capture;
 mod daemon_input;
 mod disk;
 mod edits;
+mod export;
 mod failure;
 mod format;
 mod import;

@@ -5,19 +5,19 @@ use std::io::Read;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use jaco_core::ports::volume_copies::FileCall;
 use jaco_core::ports::volume_worker::{
     JobFailure, JobFailureKind, JobOutcome, JobRequest, WorkerJob,
 };
 
 use crate::capture::Capture;
 use crate::daemon_input::DaemonInput;
+use crate::export::TarStream;
 use crate::failure::{IoContext, JobResult, Warnings};
 use crate::marks::MarkFolder;
 use crate::repository::{FileCalls, Repository, RepositoryFolder, prune, repair};
 use crate::restore::{Restore, VolumePlace};
 use crate::tree::RootIds;
-use crate::{disk, edits, import, wal_feed};
+use crate::{disk, edits, export, import, wal_feed};
 
 /// The surroundings of a worker.
 pub struct WorkerHost {
@@ -98,6 +98,10 @@ impl Worker {
                 place.switch(id, &self.warnings)?;
             }
             WorkerJob::Export(id) => self.export(request, id)?,
+            WorkerJob::ExportVolume => {
+                let archive = TarStream::new(&*self.calls, request);
+                export::volume(&self.place(request).data, self.host.root_ids, archive)?;
+            }
             WorkerJob::Compare(id) => self.restore(request, id)?.compare(&self.place(request))?,
             WorkerJob::Deployment(id) => outcome.deployment = self.open(request)?.deployment(id)?,
             WorkerJob::RequireRepository => {
@@ -180,13 +184,7 @@ impl Worker {
         // An archive has the owners that containers see.
         let snapshot = Restore::load(self.open(request)?, id, RootIds::default(), &self.warnings)?;
 
-        snapshot.export(|part| {
-            let sent = self
-                .calls
-                .call(FileCall::Write(request.stream_path()), part);
-            sent.map(drop)
-                .map_err(|_| JobFailure::other("the export was interrupted"))
-        })
+        snapshot.export(TarStream::new(&*self.calls, request))
     }
 
     fn folder(&self, request: &JobRequest) -> RepositoryFolder {

@@ -153,16 +153,6 @@ fn incomplete_read() -> DockerFailure {
     }
 }
 
-/// The archive of a volume that is being exported.
-struct VolumeArchive(mpsc::Receiver<Result<Vec<u8>, String>>);
-
-#[async_trait]
-impl Archive for VolumeArchive {
-    async fn next(&mut self) -> Option<Result<Vec<u8>, String>> {
-        self.0.recv().await
-    }
-}
-
 #[async_trait]
 impl VolumeStore for DockerRuntime {
     async fn list(&self, cluster: &ClusterId) -> Result<Vec<LocalVolume>, RuntimeError> {
@@ -196,21 +186,6 @@ impl VolumeStore for DockerRuntime {
 
         disks::own_disk(&volume)
             .map_err(|error| RuntimeError::Refused(format!("cannot read the mount table: {error}")))
-    }
-
-    async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError> {
-        let mounted = Mounted::new(self.engine(), name).await?;
-        let (sender, receiver) = mpsc::channel(1);
-        tokio::spawn(async move {
-            if let Err(failure) = mounted.pump(&sender).await {
-                let reason = RuntimeError::from(failure).to_string();
-                let _ = sender.send(Err(reason)).await;
-            }
-            // Remove the helper before signalling the end, because it blocks removal of the volume.
-            mounted.close().await;
-            drop(sender);
-        });
-        Ok(Box::new(VolumeArchive(receiver)))
     }
 
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError> {

@@ -30,10 +30,6 @@ pub trait VolumeStore: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Returns the contents of a volume as an archive, which ends with an error if it is
-    /// interrupted.
-    async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError>;
-
     /// Returns true if a volume is empty. Creates the volume if it does not exist. The caller
     /// checks who owns one without labels.
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError>;

@@ -36,6 +36,8 @@ pub enum WorkerJob {
     /// Writes a snapshot as a tar archive with the folder `volume`, in parts, to the file
     /// [`wire::STREAM`]. Needs no mount.
     Export(String),
+    /// Writes the volume's current files in the same way, and does not use the repository.
+    ExportVolume,
     /// Reads the volume back, and fails unless it is equal to a snapshot.
     Compare(String),
     /// Returns `deployment.json` of a snapshot.

@@ -532,7 +532,8 @@ fn serving_in_update(keys: &str) -> Vec<(usize, usize)> {
         let new = images.iter().filter(|image| *image == "app:2").count();
         (images.len() - new, new)
     };
-    (0..40).map(after_second).collect()
+    // No node reports its routes, so each drain takes ten seconds.
+    (0..70).map(after_second).collect()
 }
 
 #[test]

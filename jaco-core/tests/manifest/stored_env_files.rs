@@ -172,3 +172,19 @@ fn mount_of_an_absent_env_file_is_reported() {
             .any(|notice| notice.message.contains("use `env_file`"))
     );
 }
+
+#[test]
+fn older_release_loses_a_variable_that_was_removed() {
+    let compose = "services: {web: {image: w, env_file: .env}}";
+    let mut project = stored();
+    let mut old = project.resolve(JACO, compose).bundle.unwrap();
+
+    project.inputs.cluster.as_mut().unwrap().remove("B");
+    let newer = project.resolve(JACO, compose).bundle.unwrap();
+
+    let kept = Vec::from_iter(old.keep_values_of(&newer).unwrap());
+    assert_eq!(kept.len(), 1);
+    let spec = jaco_core::manifest::parse(&old).unwrap();
+    let environment = &spec.services["web"].container.environment;
+    assert_eq!(Vec::from_iter(environment.keys()), ["A"]);
+}

@@ -3,6 +3,7 @@
 use std::assert_matches;
 use std::time::Duration;
 
+use jaco_core::ingress::certs::Probed;
 use jaco_core::ingress::response_samples::ResponseSamples;
 use jaco_core::ingress::table;
 use jaco_core::scheduler::judge::ResponseJudge;
@@ -63,6 +64,11 @@ fn roll_out_with_late_requests(
         }
 
         judge.record(&cluster.state, &[samples], cluster.now);
+        // Neither version fails its front page, so only the requests of clients decide.
+        for comparison in judge.due_comparisons(&cluster.state, &"n1".into(), cluster.now) {
+            let answers = [(); 2].map(|()| Probed::Silent(String::new()));
+            judge.record_comparison(&comparison, &answers, cluster.now);
+        }
         let steps = judge.review(
             &cluster.state,
             plan(&cluster.state, cluster.now),

@@ -259,3 +259,30 @@ fn moved_mount_is_no_loss_in_an_upgrade() {
 
     assert!(!message.contains("no longer has its data"), "{message}");
 }
+
+#[test]
+fn failed_migration_gives_the_old_release_the_applied_password() {
+    let compose = SHOP.replace("first", "'${KEY}'").replace(
+        "pre_start:",
+        "environment: {KEY: '${KEY}'}, depends_on: [db], pre_start:",
+    );
+    let mut cluster = Cluster::of(3);
+
+    for (key, image, result) in [("first", "app:1", Completed), ("second", "app:2", Failed)] {
+        let project = Project::default().file(".env", &format!("KEY={key}"));
+        let resolved = project.resolve(JACO, &compose.replace("app:1", image));
+        cluster.must(Command::Apply {
+            bundle: Arc::new(resolved.bundle.unwrap()),
+            spec: Arc::new(resolved.spec.unwrap()),
+            origin: ApplyOrigin::UnsavedFiles,
+        });
+        run(&mut cluster);
+        end_hook(&mut cluster, result);
+    }
+
+    let deployment = &cluster.state.deployments["shop"];
+    let web = &deployment.spec().services["web"].container;
+    assert!(deployment.is_rolled_back());
+    assert_eq!(web.image, "app:1");
+    assert_eq!(web.environment["KEY"], "second");
+}

@@ -172,17 +172,24 @@ fn judged_rollback(old_status: u16, new_status: u16) -> Vec<u64> {
     let mut cluster = deployed(ROUTE, COMPOSE);
     update(&mut cluster, ROUTE, COMPOSE, 2);
     cluster.must(shop::rollback(RollbackScope::Release, None));
-    let mut judge = ResponseJudge::default();
-    let answers = [old_status, new_status].map(|status| Probed::Answered {
+    judged(cluster, &[old_status, new_status].map(answer))
+}
+
+fn answer(status: u16) -> Probed {
+    Probed::Answered {
         status,
         body: String::new(),
-    });
+    }
+}
+
+fn judged(mut cluster: Cluster, answers: &[Probed; 2]) -> Vec<u64> {
+    let mut judge = ResponseJudge::default();
 
     for _ in 0..60 {
         let (state, now) = (&cluster.state, cluster.now);
         judge.record(state, &[], now);
         for comparison in judge.due_comparisons(state, &"n1".into(), now) {
-            judge.record_comparison(&comparison, &answers, now);
+            judge.record_comparison(&comparison, answers, now);
         }
 
         let steps = judge.review(state, plan(state, now), now);
@@ -203,4 +210,22 @@ fn working_replica_stays_if_its_replacement_fails() {
     assert_eq!(judged_rollback(200, 500), [2]);
     assert_eq!(judged_rollback(200, 200), [3]);
     assert_eq!(judged_rollback(500, 500), [3]);
+}
+
+#[test]
+fn update_without_traffic_goes_back_if_its_page_fails() {
+    let silence = || Probed::Silent("timed out".to_owned());
+
+    for (answers, revision) in [
+        ([answer(200), answer(500)], 1),
+        ([answer(200), silence()], 1),
+        ([answer(200), answer(404)], 2),
+        ([answer(500), silence()], 2),
+        ([silence(), silence()], 2),
+    ] {
+        let mut cluster = deployed(ROUTE, COMPOSE);
+        shop::apply(&mut cluster, ROUTE, &COMPOSE.replace("TAG", "2")).unwrap();
+
+        assert_eq!(judged(cluster, &answers), [revision], "{answers:?}");
+    }
 }

@@ -1,7 +1,7 @@
-//! Exports a backup, or a volume in use without a pause that depends on the client's speed.
+//! Exports a backup or a volume, without a pause that depends on the client's speed.
 //!
-//! A worker takes a snapshot into a temporary repository, as for a backup, and then reads the
-//! archive from there. After a crash, the sweep of the repositories removes it.
+//! If the volume is in use, a worker takes a snapshot into a temporary repository, as for a
+//! backup, and the archive comes from there. After a crash, the sweep of repositories removes it.
 
 use std::sync::Arc;
 
@@ -26,11 +26,16 @@ use super::repositories::{EXPORTS, ExportFolder, NodeRepositories};
 use super::snapshot_store::DeploymentRepositories;
 use crate::member::LocalMember;
 
+/// The name under which a worker finds a volume that needs no repository.
+const FILES: &str = "files";
+
 /// A result of [`Archive::next`].
 type NextChunk = Option<Result<Vec<u8>, String>>;
 
 /// The data that an export reads.
 pub(super) enum ExportSource {
+    /// The files as they are, without a snapshot.
+    Files(VolumeSpec),
     Volume(VolumeSpec),
     Backup {
         store: DeploymentRepositories,
@@ -39,7 +44,7 @@ pub(super) enum ExportSource {
 }
 
 /// One export of a volume.
-pub(super) struct SnapshotExport {
+pub(super) struct VolumeExport {
     pub(super) member: LocalMember,
     pub(super) helpers: Arc<dyn VolumeHelpers>,
     pub(super) repositories: Arc<NodeRepositories>,
@@ -47,13 +52,25 @@ pub(super) struct SnapshotExport {
     pub(super) id: VolumeId,
 }
 
-impl SnapshotExport {
+impl VolumeExport {
     /// Returns the archive at once, since the snapshot can take longer than a call may.
     pub(super) fn start(self, source: ExportSource) -> Box<dyn Archive> {
         let (sender, chunks) = mpsc::channel(1);
 
         Arc::clone(&self.member.executor).spawn(Box::pin(async move {
             let sent = match source {
+                ExportSource::Files(volume) => {
+                    let job = WorkerJob::ExportVolume;
+                    self.send(
+                        &self.own_repositories(),
+                        FILES,
+                        job,
+                        &mounts(FILES, volume),
+                        &sender,
+                    )
+                    .await
+                    .map_err(|error| format!("cannot read the volume: {error}"))
+                }
                 ExportSource::Volume(volume) => {
                     let folder = self.repositories.export_folder();
                     let sent = self.send_volume(&folder, volume, &sender).await;
@@ -61,7 +78,7 @@ impl SnapshotExport {
                     sent
                 }
                 ExportSource::Backup { store, snapshot } => self
-                    .send(&store, &self.id.volume, snapshot, &sender)
+                    .send_snapshot(&store, &self.id.volume, snapshot, &sender)
                     .await
                     .map_err(|error| format!("cannot read the backup: {error}")),
             };
@@ -70,14 +87,19 @@ impl SnapshotExport {
         Box::new(ExportedChunks(Some(chunks)))
     }
 
+    fn own_repositories(&self) -> DeploymentRepositories {
+        let files = Arc::clone(&self.repositories);
+
+        DeploymentRepositories::on_node(&self.member, files, &EXPORTS.into())
+    }
+
     async fn send_volume(
         &self,
         folder: &ExportFolder,
         volume: VolumeSpec,
         to: &mpsc::Sender<NextChunk>,
     ) -> Result<(), String> {
-        let files = Arc::clone(&self.repositories);
-        let repositories = DeploymentRepositories::on_node(&self.member, files, &EXPORTS.into());
+        let repositories = self.own_repositories();
         let watch = CopyWatch {
             member: &self.member,
             deployment: &self.id.deployment,
@@ -89,7 +111,7 @@ impl SnapshotExport {
         let snapshot = captured.await.map_err(|error| {
             format!("cannot take a snapshot: {error}; pass --live to export without one")
         })?;
-        self.send(&repositories, &folder.name, snapshot, to)
+        self.send_snapshot(&repositories, &folder.name, snapshot, to)
             .await
             .map_err(|error| format!("cannot read the snapshot: {error}"))
     }
@@ -101,17 +123,7 @@ impl SnapshotExport {
         name: &str,
         volume: VolumeSpec,
     ) -> Result<String, CopyError> {
-        let mounts = WorkerMounts {
-            volumes: [(name.to_owned(), volume)].into(),
-            // The volume may have been adopted, and has no labels then.
-            granted: Granted {
-                host: true,
-                ..Granted::NONE
-            },
-            is_writable: false,
-        };
-
-        let mut worker = self.helpers.worker(&mounts).await?;
+        let mut worker = self.helpers.worker(&mounts(name, volume)).await?;
         let capture = PausedCapture {
             member: &self.member,
             pauses: &self.pauses,
@@ -138,24 +150,50 @@ impl SnapshotExport {
         Ok(committed.snapshots.pop().unwrap_or_default().id)
     }
 
-    async fn send(
+    async fn send_snapshot(
         &self,
         repositories: &DeploymentRepositories,
         name: &str,
         snapshot: String,
         to: &mpsc::Sender<NextChunk>,
     ) -> Result<(), CopyError> {
-        let request = repositories.request(name, WorkerJob::Export(snapshot));
+        let job = WorkerJob::Export(snapshot);
+
+        self.send(repositories, name, job, &WorkerMounts::default(), to)
+            .await
+    }
+
+    async fn send(
+        &self,
+        repositories: &DeploymentRepositories,
+        name: &str,
+        job: WorkerJob,
+        mounts: &WorkerMounts,
+        to: &mpsc::Sender<NextChunk>,
+    ) -> Result<(), CopyError> {
+        let request = repositories.request(name, job);
         let files = ExportFiles {
             repositories: repositories.clone(),
             output: FileCall::Write(request.stream_path()),
             client: to.clone(),
         };
 
-        let mut worker = self.helpers.worker(&WorkerMounts::default()).await?;
+        let mut worker = self.helpers.worker(mounts).await?;
         let sent = worker.perform(&request, &files).await;
         worker.close().await;
         Ok(sent.map(drop)?)
+    }
+}
+
+fn mounts(name: &str, volume: VolumeSpec) -> WorkerMounts {
+    WorkerMounts {
+        volumes: [(name.to_owned(), volume)].into(),
+        // The volume may have been adopted, and has no labels then.
+        granted: Granted {
+            host: true,
+            ..Granted::NONE
+        },
+        is_writable: false,
     }
 }
 

@@ -14,6 +14,7 @@ use jaco_core::node::containers::log_archive::{
 use jaco_core::ports::container_logs::LogOptions;
 use jaco_core::ports::node_api::Dial;
 use jaco_core::ports::{ContainerLogs, LogArchive, NodeApi, NodeError, RuntimeError};
+use jaco_core::time::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -200,20 +201,30 @@ impl LogArchiver {
             tail: Some(1),
             ..LogOptions::default()
         };
+        let last = self.first_time(&replica, &options).await?;
+
+        if last > Some(writer.since()) {
+            self.save(&replica, writer, &mut progress).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the time of the first line that `options` select.
+    async fn first_time(
+        &self,
+        replica: &ReplicaId,
+        options: &LogOptions,
+    ) -> Result<Option<Timestamp>, LogArchiveError> {
         let read = async {
             self.logs
-                .open(&replica, &options)
+                .open(replica, options)
                 .await?
                 .next()
                 .await
                 .transpose()
         };
-        let last = timeout(READ_TIMEOUT, read).await??;
 
-        if last.and_then(|line| line.at) > Some(writer.since()) {
-            self.save(&replica, writer, &mut progress).await?;
-        }
-        Ok(())
+        Ok(timeout(READ_TIMEOUT, read).await??.and_then(|line| line.at))
     }
 
     async fn writer(&self, origin: LogOrigin, cursor: LogCursor) -> io::Result<SegmentWriter> {
@@ -228,6 +239,10 @@ impl LogArchiver {
         mut writer: SegmentWriter,
         progress: &mut ArchiveProgress,
     ) -> Result<(), LogArchiveError> {
+        if writer.lacks_start() {
+            writer.begin_at(self.first_time(replica, &LogOptions::default()).await?);
+        }
+
         let options = LogOptions {
             follow: false,
             since: Some(writer.since()),

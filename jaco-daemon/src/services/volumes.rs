@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::bind_copies::NodeBinds;
-use super::exports::{ExportSource, SnapshotExport};
+use super::exports::{ExportSource, VolumeExport};
 use super::pauses::Pauses;
 use super::repositories::NodeRepositories;
 use super::single_job::{self, PeekedArchive};
@@ -204,10 +204,6 @@ impl VolumeService {
             return Err(VolumeError::Missing.into());
         }
 
-        if live || volume_users(&self.member.state(), id).is_empty() {
-            return Ok(self.store.read(&name).await.map_err(VolumeError::Engine)?);
-        }
-
         self.cleaned_up().await;
         let labels = self
             .store
@@ -219,7 +215,12 @@ impl VolumeService {
             labels: labels.unwrap_or_default(),
             ..VolumeSpec::default()
         };
-        Ok(self.snapshot_export(id).start(ExportSource::Volume(volume)))
+        let source = if live || volume_users(&self.member.state(), id).is_empty() {
+            ExportSource::Files(volume)
+        } else {
+            ExportSource::Volume(volume)
+        };
+        Ok(self.volume_export(id).start(source))
     }
 
     /// Reads a snapshot of a volume from the store.
@@ -232,11 +233,11 @@ impl VolumeService {
         self.cleaned_up().await;
 
         let source = ExportSource::Backup { store, snapshot };
-        self.snapshot_export(id).start(source)
+        self.volume_export(id).start(source)
     }
 
-    fn snapshot_export(&self, id: &VolumeId) -> SnapshotExport {
-        SnapshotExport {
+    fn volume_export(&self, id: &VolumeId) -> VolumeExport {
+        VolumeExport {
             member: self.member.clone(),
             helpers: Arc::clone(&self.helpers),
             repositories: Arc::clone(&self.repositories),

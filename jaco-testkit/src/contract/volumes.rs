@@ -1,17 +1,21 @@
 //! The contract of `VolumeStore`, `VolumeHelpers` and their workers.
 
+use async_trait::async_trait;
 use jaco_core::id::ClusterId;
 use jaco_core::manifest::spec::{Mount, MountSource, VolumeSpec};
 use jaco_core::node::containers::labels::DEPLOYMENT_LABEL;
-use jaco_core::ports::RuntimeError;
 use jaco_core::ports::container_runtime::ContainerStatus;
+use jaco_core::ports::volume_copies::{FileCall, RepositoryFiles};
 use jaco_core::ports::volume_store::LocalVolume;
+use jaco_core::ports::volume_worker::{JobRequest, WorkerJob};
+use jaco_core::ports::{BackupStoreError, RuntimeError};
+use parking_lot::Mutex;
 
-use super::archives::{archive, read_to_end};
+use super::archives::archive;
 use super::container_world::request;
 use super::volume_worker;
 pub use super::volume_world::World;
-use super::volume_world::{DEPLOYMENT, read_only, writable};
+use super::volume_world::{DEPLOYMENT, MOUNT, read_only, writable};
 use super::wait::until;
 
 /// Runs all checks of the contract.
@@ -37,7 +41,6 @@ async fn missing_volume_is_not_created(world: &World<'_>, volume: &VolumeSpec) {
     assert_eq!(world.store.remove_volume(name).await, Ok(()));
     assert_eq!(world.helpers.discard(name).await, Ok(()));
 
-    assert!(world.store.read(name).await.is_err());
     assert!(world.store.empty_since(name).await.is_err());
     assert!(world.helpers.worker(&read_only(volume)).await.is_err());
     assert_eq!(world.store.labels(name).await, Ok(None));
@@ -80,8 +83,13 @@ async fn archive_fills_another_volume(world: &World<'_>, volume: &VolumeSpec) {
     let store = world.store;
     (world.set_data)(&volume.engine_name, "orders");
     assert_eq!(store.is_empty(volume).await, Ok(false));
-    let exported = store.read(&volume.engine_name).await;
-    let chunks = [read_to_end(exported.expect("the volume exists")).await];
+    let output = JobOutput::default();
+    let worker = world.helpers.worker(&read_only(volume)).await;
+    let mut worker = worker.expect("the volume exists");
+    let request = JobRequest::new(DEPLOYMENT, MOUNT, "", WorkerJob::ExportVolume);
+    assert_eq!(worker.perform(&request, &output).await.err(), None);
+    worker.close().await;
+    let chunks = [Ok(output.0.into_inner())];
 
     let copy = world.volume("copy");
     let name = &copy.engine_name;
@@ -149,4 +157,16 @@ async fn close_all_removes_only_scratch_volumes(world: &World<'_>, volume: &Volu
     assert_eq!(store.labels(&scratch.engine_name).await, Ok(None));
     assert_eq!(store.list(&world.containers.cluster).await, listed);
     worker.close().await;
+}
+
+/// The bytes that a job has written.
+#[derive(Default)]
+struct JobOutput(Mutex<Vec<u8>>);
+
+#[async_trait]
+impl RepositoryFiles for JobOutput {
+    async fn call(&self, _: &FileCall, data: Vec<u8>) -> Result<Vec<u8>, BackupStoreError> {
+        self.0.lock().extend(data);
+        Ok(Vec::new())
+    }
 }

@@ -17,7 +17,6 @@ use jaco_core::ports::volume_store::{LocalVolume, VolumeStore};
 use jaco_core::time::Timestamp;
 
 use super::absent::UNSUPPORTED;
-use super::archive::FakeArchive;
 use super::container_runtime::FakeRuntime;
 use super::volume_worker::FakeWorker;
 
@@ -52,13 +51,6 @@ impl VolumeStore for FakeRuntime {
             .reachable_volumes()?
             .with(name, |volume| volume.labels.clone())
             .ok())
-    }
-
-    async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError> {
-        let data = self
-            .reachable_volumes()?
-            .with(name, |volume| volume.data.clone())?;
-        Ok(Box::new(FakeArchive([Ok(data)].into())))
     }
 
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError> {

@@ -130,6 +130,10 @@ impl FakeWorker {
                 let output = FileCall::Write(folder.request.stream_path());
                 folder.call(output, folder.load(id).await?.data).await?;
             }
+            WorkerJob::ExportVolume => {
+                let output = FileCall::Write(folder.request.stream_path());
+                folder.call(output, self.data(name)?).await?;
+            }
             WorkerJob::Verify(id) => drop(folder.load(id).await?),
             WorkerJob::Repair => {
                 folder.require().await?;

@@ -94,7 +94,7 @@ fn rest(bed: &Bed) -> Result<()> {
 fn export(bed: &Bed, project: &Project) -> Result<()> {
     let fill = format!(
         "for folder in $(seq 100); do mkdir /data/$folder && cd /data/$folder && \
-         base64 /dev/urandom | head -c {} | split -a 3 -b {FILE_BYTES}; done",
+         busybox base64 /dev/urandom | busybox head -c {} | busybox split -a 3 -b {FILE_BYTES}; done",
         FILES / 100 * FILE_BYTES
     );
     bed.host(1)

@@ -56,7 +56,6 @@ fn passes_lock(command: &Command) -> bool {
         Command::Lock(..)
             | Command::Unlock { .. }
             | Command::ShowSecrets { .. }
-            | Command::SetVariables { .. }
             | Command::SteerSource(_, SourceAction::Pause | SourceAction::Resume)
             | Command::Exec { .. }
             | Command::OneOff { .. }

@@ -173,6 +173,7 @@ fn target(
     let is_untried = !new_values.is_empty();
     if trigger == RevertTrigger::Failure
         && is_untried
+        && !has_applied_password(deployment, &healthy.spec)
         && failed_migrations(deployment).any(|name| files.spec.changes_service(&healthy.spec, name))
     {
         cause.message += &format!(
@@ -211,6 +212,20 @@ fn target(
         bundle: files.bundle,
         resized,
         is_untried,
+    })
+}
+
+/// Returns true if a PostgreSQL has already taken a new password, which the old replicas lack.
+fn has_applied_password(deployment: &Deployment, healthy: &DeploymentSpec) -> bool {
+    let spec = deployment.spec();
+
+    spec.services.iter().any(|(name, new)| {
+        let old = healthy.services.get(name);
+        spec.postgres_data(new).is_some()
+            && old.is_some_and(|old| super::rotations::has_other_login(old, new))
+            && deployment
+                .replicas_of(name)
+                .any(|replica| replica.is_serving() && deployment.is_up_to_date(replica))
     })
 }
 

@@ -96,7 +96,7 @@ pub(super) fn rotated_services(
 }
 
 /// Returns true if a file differs, or a variable whose name suggests that it has a password.
-fn has_other_login(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+pub(super) fn has_other_login(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let is_login = |name: &str| {
         let name = name.to_ascii_uppercase();
         ["PASS", "PWD", "URL", "URI", "DSN", "CONN"]

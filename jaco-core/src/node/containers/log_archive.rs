@@ -121,8 +121,8 @@ pub struct SegmentWriter {
     lines: Vec<LogLine>,
     /// The position up to which the log is already archived.
     archived: LogCursor,
-    /// The number of lines that have been read, and the time of the first.
-    read: (u32, Timestamp),
+    /// Until the first line is read, the latest time that it can have if none is missing.
+    expected: Option<Timestamp>,
 }
 
 impl LogSegment {
@@ -180,7 +180,7 @@ impl SegmentWriter {
             segment,
             lines: Vec::new(),
             archived,
-            read: (0, Timestamp::default()),
+            expected: (archived != LogCursor::default()).then_some(archived.at),
         }
     }
 
@@ -189,19 +189,22 @@ impl SegmentWriter {
         self.archived.at
     }
 
+    /// Returns true if nothing is archived yet, so that a gap shows only with [`Self::begin_at`].
+    pub fn lacks_start(&self) -> bool {
+        self.expected.is_none()
+    }
+
+    /// Sets the time of the log's first line.
+    pub fn begin_at(&mut self, at: Option<Timestamp>) {
+        self.expected = at;
+    }
+
     /// Adds a line, unless it is already archived. Returns an update if that fills a segment.
     pub fn push(&mut self, mut line: LogLine) -> Option<SegmentUpdate> {
         let at = *line.at.get_or_insert(self.segment.end.at);
-        let (count, first) = &mut self.read;
-        *count += 1;
-        if *count == 1 {
-            *first = at;
-        }
-
-        // A read that is as long as it may be, and does not reach back to the archive, was cut.
-        let (is_cut, first) = (*count == MAX_READ_LINES, *first);
-        if is_cut && first > self.archived.at {
-            self.record_gap(self.archived.at, Some(first));
+        // A read includes the last archived line, unless its length has cut that off.
+        if self.expected.take().is_some_and(|expected| at > expected) {
+            self.record_gap(self.archived.at, Some(at));
         }
         if self.archived.skip(at) {
             return None;

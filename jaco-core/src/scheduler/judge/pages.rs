@@ -1,7 +1,7 @@
-//! Compares the front pages of two versions while a deployment goes back.
+//! Compares the front pages of two versions during a rollout.
 //!
-//! Old code with new secrets, or on newer data, has never run. Without traffic, it would replace
-//! the replicas that work before any response has shown that it does not.
+//! With little traffic or under maintenance, a broken version would replace the replicas that work
+//! before any response has shown that it does not. So would one that never responds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,6 +25,8 @@ pub struct PageComparison {
     pub(super) deployment: DeploymentName,
     pub(super) revision: u64,
     service: ServiceName,
+    /// False while a new replica has yet to open its port, for which the step has its own limit.
+    is_listening: bool,
     pub old: PageRequest,
     pub new: PageRequest,
 }
@@ -50,17 +52,17 @@ impl PageTrials {
         deployment: &Deployment,
         now: Timestamp,
     ) -> Vec<PageComparison> {
-        let services = deployment
-            .judged_services()
-            .filter(|_| deployment.page_check.is_some());
-
-        let comparisons = services.filter_map(|service| {
+        let comparisons = deployment.judged_services().filter_map(|service| {
             let trial = self.0.entry(service.clone()).or_default();
             let route = compared_route(deployment, service)
                 .filter(|_| trial.verdict.is_none() && now >= trial.due_at)?;
             let new = request_to(state, leader, deployment, route, |replica| {
                 deployment.is_up_to_date(replica)
             })?;
+            let is_listening = deployment
+                .replicas_of(service)
+                .filter(|replica| deployment.is_up_to_date(replica))
+                .all(|replica| !replica.observed.silent_ports().contains(&route.port));
             let Some(old) = request_to(state, leader, deployment, route, |replica| {
                 deployment.is_proven(replica)
             }) else {
@@ -73,6 +75,7 @@ impl PageTrials {
                 deployment: deployment.name.clone(),
                 revision: deployment.current,
                 service: service.clone(),
+                is_listening,
                 old,
                 new,
             })
@@ -88,15 +91,21 @@ impl PageTrials {
         now: Timestamp,
     ) {
         let trial = self.0.entry(comparison.service.clone()).or_default();
-        let Some(status) = server_error(new).filter(|_| server_error(old).is_none()) else {
-            trial.verdict = Some(ResponseVerdict::Acceptable);
-            return;
+        let has_worked = matches!(old, Probed::Answered { .. }) && server_error(old).is_none();
+        let failure = match (new, server_error(new)) {
+            (_, Some(status)) if server_error(old).is_none() => format!("answers {status}"),
+            (Probed::Silent(_), _) if has_worked && !comparison.is_listening => return,
+            (Probed::Silent(_), _) if has_worked => "does not answer".to_owned(),
+            _ => {
+                trial.verdict = Some(ResponseVerdict::Acceptable);
+                return;
+            }
         };
 
         if now.since(*trial.failing_since.get_or_insert(now)) >= LASTING {
             trial.verdict = Some(ResponseVerdict::Worse(format!(
-                "its new replica answers {status} at {}, and the earlier one does not; if a new \
-                 secret or variable is the cause, deploy a value that works",
+                "its new replica {failure} at {}, unlike the earlier one; if a new secret or \
+                 variable is the cause, deploy a value that works",
                 comparison.new.route
             )));
         }
@@ -121,8 +130,7 @@ impl PageTrials {
         };
 
         let service = &old.service;
-        let is_compared = deployment.page_check.is_some()
-            && deployment.is_proven(old)
+        let is_compared = deployment.is_proven(old)
             && deployment.judged_services().any(|judged| judged == service)
             && compared_route(deployment, service).is_some()
             && deployment

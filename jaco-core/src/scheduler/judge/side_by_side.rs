@@ -34,6 +34,8 @@ const MIN_SPAN: Duration = Duration::from_secs(1);
 
 /// The number of requests from which the rates of two versions can be compared directly.
 const ENOUGH_REQUESTS: u64 = 20;
+/// The same if the new version has never succeeded, and the old one has never failed.
+const ENOUGH_WITHOUT_SUCCESS: u64 = 7;
 
 /// The share of pages that a version must lack to fail. A good one may remove some.
 const MISSING_RATE: f64 = 0.9;
@@ -114,9 +116,15 @@ impl SideBySide {
     /// would never add up to a proof.
     fn is_obvious(&self) -> bool {
         let rate = self.recent.count().rate();
+        // With little traffic, the rollout would end before that many requests.
+        let enough = if self.new.errors == self.new.requests && self.old.errors == 0 {
+            ENOUGH_WITHOUT_SUCCESS
+        } else {
+            ENOUGH_REQUESTS
+        };
 
         self.recent.failing_for() >= LASTING
-            && self.new.errors.min(self.old.requests) >= ENOUGH_REQUESTS
+            && self.new.errors.min(self.old.requests) >= enough
             && rate >= 0.25
             && self.new.rate() > WORSE_BY * self.old.rate()
     }

@@ -231,19 +231,21 @@ fn full_segments_are_numbered_in_sequence() {
 
 #[test]
 fn read_that_does_not_reach_the_archive_leaves_a_gap() {
-    let gaps = |first: u64, count: u32| {
-        let stored = vec![segment("web", 100)];
+    let gaps = |stored: Vec<LogSegment>, first: u64| {
         let mut writer = SegmentWriter::resume(origin("web"), stored, LogCursor::default());
-        let lines = (first..).take(count as usize);
-        let mut updates = Vec::from_iter(lines.filter_map(|at| writer.push(line(at, "x".into()))));
-        updates.extend(writer.finish());
+        if writer.lacks_start() {
+            writer.begin_at(Some(Timestamp(100)));
+        }
+        for at in first..first + 20 {
+            assert_eq!(writer.push(line(at, "x".into())), None);
+        }
 
-        let gaps = updates.into_iter().filter_map(|update| update.segment.gap);
-        Vec::from_iter(gaps.map(|gap| (gap.after.0, gap.before)))
+        let gap = writer.finish().unwrap().segment.gap;
+        gap.map(|gap| (gap.after.0, gap.before.unwrap().0))
     };
-    let limit = jaco_core::node::containers::log_archive::MAX_READ_LINES;
 
-    assert_eq!(gaps(500, limit), [(100, Some(Timestamp(500)))]);
-    assert_eq!(gaps(100, limit), []);
-    assert_eq!(gaps(500, limit - 1), []);
+    assert_eq!(gaps(vec![segment("web", 100)], 500), Some((100, 500)));
+    assert_eq!(gaps(vec![segment("web", 100)], 100), None);
+    assert_eq!(gaps(Vec::new(), 500), Some((0, 500)));
+    assert_eq!(gaps(Vec::new(), 100), None);
 }

@@ -43,10 +43,6 @@ impl VolumeStore for HostAccess {
         self.query(self.runtime().labels(name)).await
     }
 
-    async fn read(&self, name: &str) -> Result<Box<dyn Archive>, RuntimeError> {
-        self.query(self.runtime().read(name)).await
-    }
-
     async fn is_empty(&self, volume: &VolumeSpec) -> Result<bool, RuntimeError> {
         let volume = volume.clone();
         self.change(|this| async move { this.runtime().is_empty(&volume).await })

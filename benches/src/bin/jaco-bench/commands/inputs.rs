@@ -45,7 +45,7 @@ pub(super) fn grow(bed: &Bed, project: &Project, size: usize) -> Result<()> {
     }
 
     let fill = format!(
-        "cd /data && head -c {} /dev/urandom | split -a 4 -b 2000",
+        "cd /data && busybox head -c {} /dev/urandom | busybox split -a 4 -b 2000",
         FILES * size * 2_000
     );
     let exec = ["exec", "shop/files", "--", "sh", "-c", &fill];
@@ -55,8 +55,9 @@ pub(super) fn grow(bed: &Bed, project: &Project, size: usize) -> Result<()> {
 fn compose(bed: &Bed, size: usize, revision: usize) -> Result<String> {
     let (web, idle) = (bed.image("web:1"), bed.image("sleep:1"));
     let lines = LOG_LINES * size;
-    let talk =
-        format!("seq {lines} | sed 's|.*|GET /catalog 200 0.012 product=&|'; exec sh /start");
+    let talk = format!(
+        "busybox seq {lines} | busybox sed 's|.*|GET /catalog 200 0.012 product=&|'; exec sh /start"
+    );
 
     let mut text = format!(
         "volumes: {{data: {{}}}}\n\

@@ -31,7 +31,7 @@ pub(super) async fn run(
         for replica in deployment.replicas.values() {
             if selection.has(deployment, replica) && opened.insert(replica.id.clone()) {
                 let (query, replica) = (Arc::clone(query), Arc::clone(replica));
-                let progress = progress.remove(&replica.id).unwrap_or_default();
+                let progress = progress.remove(&replica.id);
                 tokio::spawn(async move {
                     tokio::select! {
                         _ = pump(&query, &replica, progress) => {}
@@ -45,12 +45,15 @@ pub(super) async fn run(
 
 /// Streams one replica's new lines, and reopens the log if the container is replaced. Reports an
 /// unreadable log only once. Returns `None` when the replica or the client is gone.
-async fn pump(query: &LogQuery, replica: &Replica, mut progress: LiveProgress) -> Option<()> {
+async fn pump(query: &LogQuery, replica: &Replica, progress: Option<LiveProgress>) -> Option<()> {
     let (id, plane) = (&replica.id, &query.api.control_plane);
+    // All lines of a replica that has started since the call are new.
+    let tail = query.filter.tail.filter(|_| progress.is_some());
+    let mut progress = progress.unwrap_or_default();
     let mut options = LogOptions {
         follow: true,
         since: progress.cursor.map(|it| it.at).or(query.filter.since),
-        tail: query.filter.tail.filter(|_| progress.cursor.is_none()),
+        tail: tail.filter(|_| progress.cursor.is_none()),
     };
     loop {
         let mut lines = plane.logs(id, &options).await;

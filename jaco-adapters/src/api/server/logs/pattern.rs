@@ -22,7 +22,7 @@ use crate::system::turns::Turns;
 const MAX_PATTERN_BYTES: usize = 1_000;
 /// Maximum size of a compiled pattern. A search takes time in proportion to it.
 const MAX_COMPILED_BYTES: usize = 32 << 10;
-/// Number of bytes that are searched at the start of each line.
+/// Number of bytes that an expression searches at the start of each line.
 const MAX_SEARCHED_BYTES: usize = 16 << 10;
 /// Size from which a batch is complete. It then takes about as long as the longest line.
 pub(super) const BATCH_BYTES: usize = MAX_SEARCHED_BYTES;
@@ -82,7 +82,7 @@ impl LinePattern {
     ) -> Result<Vec<T>, Status> {
         let (regex, caller, began, spent) = match self {
             Self::Literal(text) => {
-                lines.retain(|line| searched_part(line.as_ref()).contains(text));
+                lines.retain(|line| line.as_ref().contains(text));
                 return Ok(lines);
             }
             Self::Expression {
