@@ -216,9 +216,10 @@ fn working_replica_stays_if_its_replacement_fails() {
 fn update_without_traffic_goes_back_if_its_page_fails() {
     let silence = || Probed::Silent("timed out".to_owned());
 
+    // Revision 3 is the return to the first version.
     for (answers, revision) in [
-        ([answer(200), answer(500)], 1),
-        ([answer(200), silence()], 1),
+        ([answer(200), answer(500)], 3),
+        ([answer(200), silence()], 3),
         ([answer(200), answer(404)], 2),
         ([answer(500), silence()], 2),
         ([silence(), silence()], 2),

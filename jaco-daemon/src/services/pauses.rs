@@ -280,9 +280,6 @@ mod tests {
         async fn list(&self, _: &ClusterId) -> Result<Vec<LocalVolume>, RuntimeError> {
             unreachable!()
         }
-        async fn read(&self, _: &str) -> Result<Box<dyn Archive>, RuntimeError> {
-            unreachable!()
-        }
         async fn is_empty(&self, _: &VolumeSpec) -> Result<bool, RuntimeError> {
             unreachable!()
         }

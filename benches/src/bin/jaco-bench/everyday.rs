@@ -1,6 +1,8 @@
 //! `make bench NAME=everyday`: small commands compared with docker compose, an export compared with
 //! `tar`, and the daemons at rest. JACO has three hosts, and docker compose a fourth.
 
+use std::fs::{self, File};
+use std::io::Read;
 use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -92,19 +94,7 @@ fn rest(bed: &Bed) -> Result<()> {
 
 /// Exports a volume that is in use. `tar` reads the same files on their host.
 fn export(bed: &Bed, project: &Project) -> Result<()> {
-    let fill = format!(
-        "for folder in $(seq 100); do mkdir /data/$folder && cd /data/$folder && \
-         busybox base64 /dev/urandom | busybox head -c {} | busybox split -a 3 -b {FILE_BYTES}; done",
-        FILES / 100 * FILE_BYTES
-    );
-    bed.host(1)
-        .jaco_text(&["exec", "shop/web", "--", "sh", "-c", &fill])?;
-
-    let folders = bed.hosts()[..3].iter().filter_map(|host| {
-        let list = ["volume", "ls", "--format", "{{.Mountpoint}}"];
-        host.docker_text(&list).ok().filter(|list| !list.is_empty())
-    });
-    let folder = folders.last().context("no host has the volume")?;
+    let folder = fill_volume(bed, FILES)?;
 
     let mut times = [Vec::new(), Vec::new()];
     for _ in 0..3 {
@@ -113,10 +103,38 @@ fn export(bed: &Bed, project: &Project) -> Result<()> {
 
         let tar = ["-I", "gzip -1", "-cf", "tar.tar.gz", "-C", &folder, "."];
         times[1].push(timed(bed.host(1), project, "tar", tar)?);
-        std::fs::remove_file(project.path("ours.tar.gz"))?;
+        fs::remove_file(project.path("ours.tar.gz"))?;
     }
 
     let [ours, tar] = times.map(|mut times| median(&mut times));
     Row::new("export", ours, "s").with_peer("tar", tar).print();
     Ok(())
+}
+
+/// Writes files of random letters into the volume `shop/data`, and returns its folder.
+pub(crate) fn fill_volume(bed: &Bed, files: usize) -> Result<String> {
+    let inspect = [
+        "volume",
+        "inspect",
+        "-f",
+        "{{.Mountpoint}}",
+        "jaco_shop_data",
+    ];
+    let mut hosts = bed.hosts().iter();
+    let folder = hosts.find_map(|host| host.docker_text(&inspect).ok());
+    let folder = folder.context("no host has the volume")?;
+
+    let mut random = File::open("/dev/urandom")?;
+    let mut contents = [0; FILE_BYTES];
+    for number in 0..files {
+        random.read_exact(&mut contents)?;
+        let parent = format!("{folder}/{}", number / 1_000);
+
+        fs::create_dir_all(&parent)?;
+        fs::write(
+            format!("{parent}/{number}"),
+            contents.map(|byte| b'a' + byte % 26),
+        )?;
+    }
+    Ok(folder)
 }

@@ -6,6 +6,8 @@ use anyhow::Result;
 use jaco_testkit::bed::Bed;
 use jaco_testkit::project::Project;
 
+use crate::everyday::fill_volume;
+
 /// The amounts at size 1.
 const SERVICES: usize = 5;
 const ROUTES: usize = 10;
@@ -33,7 +35,8 @@ pub(super) fn grow(bed: &Bed, project: &Project, size: usize) -> Result<()> {
         jaco(&format!("secret set secret{number} {word}"))?;
     }
     if size == 1 {
-        jaco(&format!("backup store {}", project.path("store")))?;
+        let store = bed.host(1).directory().join("store");
+        jaco(&format!("backup store {}", store.display()))?;
     }
 
     // The second revision gives the history a change, and a rollback its target.
@@ -44,12 +47,7 @@ pub(super) fn grow(bed: &Bed, project: &Project, size: usize) -> Result<()> {
         jaco(&format!("deploy {}", project.path("jaco.yaml")))?;
     }
 
-    let fill = format!(
-        "cd /data && busybox head -c {} /dev/urandom | busybox split -a 4 -b 2000",
-        FILES * size * 2_000
-    );
-    let exec = ["exec", "shop/files", "--", "sh", "-c", &fill];
-    bed.host(1).jaco_text(&exec).map(drop)
+    fill_volume(bed, FILES * size).map(drop)
 }
 
 fn compose(bed: &Bed, size: usize, revision: usize) -> Result<String> {

@@ -76,7 +76,7 @@ const COMMANDS: &[&str] = &[
     "node label node-1 zone=north; node label node-1 zone-",
     "backup create shop",
     "backup export shop/data -",
-    "backup export-state -",
+    "cluster export -",
 ];
 
 /// The paths below `api/` that the console's pages read.
