@@ -22,6 +22,9 @@ const REQUEST_PAUSE: Duration = Duration::from_millis(100);
 /// The volume has uploads, which two versions can share. docker compose ignores this.
 const START_FIRST: &str = "services: {web: {deploy: {update_config: {order: start-first}}}}";
 
+const RESOLVING_NGINX: &str = "server { listen 80; resolver 127.0.0.11 valid=1s; \
+    location / { set $app web:8000; proxy_pass http://$app; proxy_set_header Host $host; } }";
+
 /// One of the two tools, with its host and its copy of the project.
 struct EditedStack<'a> {
     host: &'a Host,
@@ -45,6 +48,9 @@ pub(crate) fn main() -> Result<()> {
         EditedStack::new(&bed, 1, "jaco deploy")?,
         EditedStack::new(&bed, 2, &format!("{compose} up --build --detach"))?,
     ];
+    // Under docker compose, a new container can get another address, which nginx would not follow.
+    stacks[1].project.write("nginx.conf", RESOLVING_NGINX)?;
+
     for round in 0..=setting("JACO_BENCH_ROUNDS", 5) {
         stacks.iter_mut().try_for_each(|stack| stack.edit(round))?;
     }
@@ -103,7 +109,8 @@ impl<'a> EditedStack<'a> {
             while served_after.is_none() {
                 ensure!(
                     begin.elapsed() < CONVERGENCE_TIMEOUT,
-                    "{text} is not served"
+                    "{} does not serve {text}",
+                    self.host.name()
                 );
                 self.request(&text, begin, &mut served_after, &mut failed);
             }
