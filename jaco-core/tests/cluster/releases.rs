@@ -519,7 +519,7 @@ fn restart_of_a_stopped_service_is_refused() {
     assert!(shop::refusal(&cluster, &shop::restart("web")).ends_with("`jaco start shop/web`"));
 }
 
-/// Updates 40 replicas, and returns the numbers of old and new ones that serve after each second.
+/// Updates 40 replicas, and counts the serving replicas of both versions after each second.
 fn serving_in_update(keys: &str) -> Vec<(usize, usize)> {
     let compose = format!("services: {{web: {{image: 'app:TAG', scale: 40, {keys}}}}}");
     let mut cluster = deployed("", &compose);

@@ -15,8 +15,8 @@ pub(crate) use tar_stream::TarStream;
 
 const BUFFER_BYTES: usize = 128 << 10;
 
-/// Archives the files below `root`. A file that changes its size meanwhile is cut, or filled with
-/// zeros, as GNU tar does.
+/// Archives the files below `root`. A file whose size changes during the read is cut, or filled
+/// with zeros, as GNU tar does.
 pub(crate) fn volume(root: &Path, root_ids: RootIds, mut archive: TarStream<'_>) -> JobResult<()> {
     let mut first_names: HashMap<(u64, u64), PathBuf> = HashMap::new();
     let mut buffer = vec![0; BUFFER_BYTES];

@@ -191,7 +191,7 @@ impl Buffer {
     }
 }
 
-/// Lets the writer notice that its last worker has exited.
+/// The writer exits after its last worker.
 impl Drop for Buffer {
     fn drop(&mut self) {
         self.wake_writer();

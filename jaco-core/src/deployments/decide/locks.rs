@@ -23,8 +23,8 @@ use crate::id::{DeploymentName, Identity};
 /// Maximum length of the message, in bytes.
 const MAX_MESSAGE: usize = 200;
 
-/// Refuses a command that a lock stops. That is each one that needs the role `deploy`, unless it is
-/// listed as an exception, so that a new command cannot pass a lock by mistake.
+/// Refuses a command that a lock stops. A lock stops everything that needs the role `deploy`, with
+/// listed exceptions, so that a new command cannot pass it by mistake.
 pub(crate) fn check(state: &ClusterState, by: &Identity, command: &Command) -> Result<(), Error> {
     let changed = match (command, need(command)) {
         (Command::FileSet { kind, name, .. }, _) => file_users::users(state, *kind, name),

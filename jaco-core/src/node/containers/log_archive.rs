@@ -235,7 +235,7 @@ impl SegmentWriter {
         self.record_gap(self.segment.end.at, None);
     }
 
-    /// Records a gap. A segment with several has one that covers them all.
+    /// Records a gap. The gaps of one segment are merged.
     fn record_gap(&mut self, after: Timestamp, before: Option<Timestamp>) {
         let after = self.segment.gap.map_or(after, |earlier| earlier.after);
         self.segment.gap = Some(LogGap { after, before });

@@ -1,7 +1,7 @@
 //! Compares the front pages of two versions during a rollout.
 //!
 //! With little traffic or under maintenance, a broken version would replace the replicas that work
-//! before any response has shown that it does not. So would one that never responds.
+//! before any response has shown that it does not. A version that hangs has no responses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -39,7 +39,7 @@ pub(super) fn grow(bed: &Bed, project: &Project, size: usize) -> Result<()> {
         jaco(&format!("backup store {}", store.display()))?;
     }
 
-    // The second revision gives the history a change, and a rollback its target.
+    // `history --diff` and `rollback` need a second revision.
     for revision in 1..=2 {
         project
             .write("compose.yaml", &compose(bed, size, revision)?)?
