@@ -91,7 +91,7 @@ impl<'a> BuildSettings<'a> {
 }
 
 /// An image that the local Docker has built.
-struct LocalImage {
+struct UnsentImage {
     name: String,
     /// `None` if the nodes already have an image from the same inputs, which has this name.
     destination: Option<ImageDestination>,
@@ -280,7 +280,7 @@ async fn build_locally(
     deployment: &DeploymentName,
     definition: &ServiceBuild,
     options: &BuildOptions,
-) -> Result<LocalImage, Failure> {
+) -> Result<UnsentImage, Failure> {
     let build = &definition.build;
     let service = ServiceName::new(&build.service);
     context.printer.note(&format!("Building {service}"));
@@ -317,7 +317,7 @@ async fn build_locally(
         context.printer.note(&format!(
             "{service} has the same inputs as {name}, and keeps it"
         ));
-        return Ok(LocalImage {
+        return Ok(UnsentImage {
             name: name.to_owned(),
             destination: None,
         });
@@ -329,7 +329,7 @@ async fn build_locally(
         Some(_) => ImageDestination::Registry,
         None => ImageDestination::Nodes,
     };
-    Ok(LocalImage {
+    Ok(UnsentImage {
         name,
         destination: Some(destination),
     })
@@ -337,10 +337,10 @@ async fn build_locally(
 
 async fn publish(
     context: &Context,
-    image: Option<LocalImage>,
+    image: Option<UnsentImage>,
     output: PushOutput,
 ) -> Result<(), Failure> {
-    let Some(LocalImage { name, destination }) = image else {
+    let Some(UnsentImage { name, destination }) = image else {
         return Ok(());
     };
 

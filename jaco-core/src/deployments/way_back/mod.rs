@@ -28,6 +28,7 @@
 
 pub(crate) mod decide;
 mod forward;
+mod logins;
 pub mod plan;
 pub(crate) mod reverts;
 mod rotations;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::forward::RestoredFiles;
+use super::logins::has_other_login;
 use crate::access::entry::EntryCaller;
 use crate::cluster::deployment::{Cause, Deployment, ReplicaState, Revision, RevisionCause};
 use crate::cluster::files::bind_secrets;
@@ -222,7 +223,7 @@ fn has_applied_password(deployment: &Deployment, healthy: &DeploymentSpec) -> bo
     spec.services.iter().any(|(name, new)| {
         let old = healthy.services.get(name);
         spec.postgres_data(new).is_some()
-            && old.is_some_and(|old| super::rotations::has_other_login(old, new))
+            && old.is_some_and(|old| has_other_login(old, new))
             && deployment
                 .replicas_of(name)
                 .any(|replica| replica.is_serving() && deployment.is_up_to_date(replica))

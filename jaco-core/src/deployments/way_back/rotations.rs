@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::forward::RestoredFiles;
+use super::logins::{files, has_other_login};
 use super::target::ResolvedRollback;
 use crate::cluster::ClusterState;
 use crate::cluster::deployment::{Deployment, RevisionCause};
@@ -16,7 +17,6 @@ use crate::cluster::way_back::RollbackOrder;
 use crate::deployments::losses::Loss;
 use crate::id::ServiceName;
 use crate::manifest::managed_volumes::of_service;
-use crate::manifest::spec::{MountSource, ServiceSpec};
 
 /// Returns the services whose secrets or variables differ from those of the data that they get.
 pub(super) fn affected_services(
@@ -95,22 +95,6 @@ pub(super) fn rotated_services(
     Some(rotated)
 }
 
-/// Returns true if a file differs, or a variable whose name suggests that it has a password.
-pub(super) fn has_other_login(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let is_login = |name: &str| {
-        let name = name.to_ascii_uppercase();
-        ["PASS", "PWD", "URL", "URI", "DSN", "CONN"]
-            .iter()
-            .any(|part| name.contains(part))
-    };
-    let mut variables = new.container.environment.iter();
-
-    !files(old).eq(files(new))
-        || variables.any(|(name, value)| {
-            is_login(name) && old.container.environment.get(name) != Some(value)
-        })
-}
-
 /// Returns the services whose secrets or variables differ from those in the deployment whose
 /// backups they get.
 fn foreign_services(
@@ -130,11 +114,6 @@ fn foreign_services(
         })
     });
     Some(differing.map(|(name, _)| name.clone()).collect())
-}
-
-fn files(service: &ServiceSpec) -> impl Iterator<Item = &MountSource> {
-    let sources = service.container.mounts.iter().map(|mount| &mount.source);
-    sources.filter(|source| matches!(source, MountSource::Files(_)))
 }
 
 /// Returns a loss for each of these services that is a database, and gets other data.
