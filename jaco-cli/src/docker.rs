@@ -23,7 +23,7 @@ use crate::{Failure, archive};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PushOutput {
     Alone,
-    /// The next build redraws the screen, so the push shows no progress.
+    /// The next build redraws a terminal, so the push shows no progress there.
     NextToBuild,
 }
 

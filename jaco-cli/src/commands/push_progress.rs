@@ -62,7 +62,7 @@ impl PushDisplay {
     }
 
     fn show(&mut self, lines: &[String], is_last: bool) {
-        if self.output == PushOutput::NextToBuild {
+        if self.output == PushOutput::NextToBuild && self.printer.is_live() {
             return;
         }
 
